@@ -13,22 +13,13 @@ use fairpost_proto::evidence::{self, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 
-use crate::rogue::{Branch, Page, Reign, Rogue};
+use crate::rogue::{Branch, LEASE, Page, Reign, Rogue};
 use crate::{Cluster, DEADLINE, People, Settings, call, envelope, eventually, mail, open, request};
 
 /// How long mails may be accepted.
 const HOUR: Span = Span::from_seconds(3600);
 /// How long a node has to say how an exchange stands.
 const SOON: Duration = Duration::from_secs(5);
-/// How long the rogue has to be elected. Once another leads, whose log is longer, it never is.
-const ELECTED: Duration = Duration::from_secs(30);
-/// How often a stage is set anew where the others were faster: there are two seconds for it, and a machine can stand still for as long.
-const TRIES: usize = 4;
-
-/// The others have elected one of themselves before the rogue stood for election.
-#[derive(Debug, thiserror::Error)]
-#[error("the rogue is not elected: another was faster")]
-struct TooLate;
 
 /// A cluster that has worked, a member of which is a rogue by now.
 pub struct Stage {
@@ -62,24 +53,18 @@ pub enum Place {
 }
 
 impl Stage {
-    /// Takes the place of the leader, or of another node, while all have the same log.
+    /// Takes the place of the leader, or of another node, while all have the same log. Where the rogue is to lead, the story has to be
+    /// [scripted](crate::rogue::scripted).
     pub async fn set(settings: Settings, place: Place) -> anyhow::Result<Self> {
-        let mut tries = 1;
-        loop {
-            match Self::take(Cluster::make(settings)?, place).await {
-                Err(error) if error.is::<TooLate>() && tries < TRIES => println!("{error}"),
-                set => return set,
-            }
-            tries += 1;
-        }
+        Self::take(Cluster::make(settings)?, place).await
     }
 
     /// The same, in a cluster that was made and does not run yet.
     pub async fn take(mut cluster: Cluster, place: Place) -> anyhow::Result<Self> {
         // After the leader's end there is time for the rogue to stand for election before anybody else does.
         cluster.adjust(|config| {
-            config.raft.election_min_millis = 2000;
-            config.raft.election_max_millis = 2500;
+            config.raft.election_min_millis = LEASE.as_millis() as u64;
+            config.raft.election_max_millis = config.raft.election_min_millis + 500;
         })?;
         let all: Vec<usize> = (0..cluster.nodes.len()).collect();
         for node in &all {
@@ -111,7 +96,7 @@ impl Stage {
                 Place::Follower(_) | Place::Member(_) => Ok(None),
             }
         });
-        let grant = tokio::time::timeout(ELECTED, stands).await.map_err(|_| TooLate)??;
+        let grant = stands.await?;
         let branch = Branch::left_by(&cluster, liar).await?;
         let honest = all.into_iter().filter(|node| *node != liar).collect();
         Ok(Self { cluster, people, before, rogue, honest, branch, grant })

@@ -7,6 +7,7 @@ mod branch;
 mod contact;
 mod heard;
 mod reign;
+mod script;
 mod serve;
 mod sign;
 
@@ -48,6 +49,7 @@ pub use contact::{Asked, Face};
 use contact::{Facing, nobody};
 pub use heard::{Heard, Source};
 pub use reign::{Reign, append, call};
+pub use script::{LEASE, scripted};
 use serve::{Following, Giving, Liar};
 pub use serve::{Order, decided};
 pub use sign::Gift;

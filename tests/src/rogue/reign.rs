@@ -1,7 +1,7 @@
 //! A member that lies, elected leader by what the others really grant it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use tokio::time::timeout;
 
 use super::Rogue;
 use super::branch::Page;
+use super::script::Premise;
 use crate::{eventually, within};
 
 /// How often each follower hears from it, if it has nothing else to say.
@@ -39,6 +40,7 @@ pub struct Reign {
     pub shown: Bytes,
     followers: BTreeMap<u64, mpsc::Sender<Said>>,
     beats: Vec<JoinHandle<()>>,
+    premise: Option<Premise>,
 }
 
 /// A message with this clock and what is shown in front.
@@ -101,6 +103,7 @@ impl Rogue {
         let request = Elect { vote, last_log_id: Some(last) };
         let granted = eventually("a vote for the rogue", async || {
             let (answer, grant) = call(&self.transport, voter, &request).await.ok()?;
+            self.yield_to(answer.vote).await;
             answer.vote_granted.then_some(grant)
         });
         granted.await
@@ -116,17 +119,20 @@ impl Rogue {
             let calls = lacking.map(|node| async move {
                 (node, timeout(RETRY * 10, call(&self.transport, node, request)).await)
             });
-            let mut later = term;
+            let (mut later, asked) = (term, Instant::now());
             for (node, answer) in join_all(calls).await {
                 match answer {
                     Ok(Ok((answer, grant))) if answer.vote_granted => drop(grants.insert(node, grant)),
                     // Somebody else stands by now.
-                    Ok(Ok((answer, _))) => later = later.max(answer.vote.leader_id.term),
+                    Ok(Ok((answer, _))) => {
+                        self.yield_to(answer.vote).await;
+                        later = later.max(answer.vote.leader_id.term);
+                    }
                     Ok(Err(_)) | Err(_) => {}
                 }
             }
             if grants.len() >= majority {
-                return self.lead(term, &grants);
+                return self.lead(term, &grants, asked).await;
             }
             if later > term {
                 term = later + 1;
@@ -136,30 +142,65 @@ impl Rogue {
         }
     }
 
-    fn lead(&self, term: u64, grants: &BTreeMap<u64, Bytes>) -> anyhow::Result<Reign> {
+    /// Has its story told again if a member with this vote follows an honest leader, whose log is longer by now.
+    async fn yield_to(&self, vote: Vote) {
+        if let Some(premise) = Premise::current()
+            && vote.committed
+            && vote.leader_id.node_id != self.id()
+        {
+            premise.overtaken().await
+        }
+    }
+
+    /// Leads by these grants, the last of which it asked for `since`.
+    async fn lead(&self, term: u64, grants: &BTreeMap<u64, Bytes>, since: Instant) -> anyhow::Result<Reign> {
         let (vote, shown) = (Vote::new_committed(term, self.id()), message::write_grants(grants)?);
+        let premise = Premise::current();
+        premise.iter().for_each(|premise| premise.leads(since));
         let (mut followers, mut beats) = (BTreeMap::new(), Vec::new());
         for node in self.others() {
-            let (sender, receiver) = mpsc::channel(16);
+            let (sender, said) = mpsc::channel(16);
             followers.insert(node, sender);
-            beats.push(tokio::spawn(beat(self.transport.clone(), node, vote, shown.clone(), receiver)));
+            let (transport, shown, premise) = (self.transport.clone(), shown.clone(), premise.clone());
+            beats.push(tokio::spawn(beat(transport, node, vote, shown, said, premise)));
         }
-        Ok(Reign { vote, shown, followers, beats })
+        let reign = Reign { vote, shown, followers, beats, premise };
+        if let Some(premise) = &reign.premise {
+            // A grant gives no lease: until a member has heard the rogue as its leader, it votes for a later candidate.
+            let heard = self.others().map(|node| reign.send(node as usize, None, vec![], None));
+            if join_all(heard).await.iter().any(|answer| matches!(answer, Ok(Ok(Appended::HigherVote(_))))) {
+                return premise.overtaken().await;
+            }
+        }
+        Ok(reign)
     }
 }
 
 /// Sends one follower what there is to send, and heartbeats between.
-async fn beat(transport: RaftTransport, to: u64, vote: Vote, shown: Bytes, mut said: mpsc::Receiver<Said>) {
+async fn beat(
+    transport: RaftTransport,
+    to: u64,
+    vote: Vote,
+    shown: Bytes,
+    mut said: mpsc::Receiver<Said>,
+    premise: Option<Premise>,
+) {
     let heartbeat = Append { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+    let send = async |request: &Append| {
+        let sent = Instant::now();
+        let answer = append(&transport, to, request, shown.clone()).await;
+        premise.iter().for_each(|premise| premise.heard(sent));
+        answer
+    };
     loop {
         match timeout(BEAT, said.recv()).await {
             Ok(Some((request, answer))) => {
                 // Whoever asked may have given up.
-                let _ = answer.send(append(&transport, to, &request, shown.clone()).await);
+                let _ = answer.send(send(&request).await);
             }
             Ok(None) => return,
             // Whether it follows shows in what it does.
-            Err(_) => drop(append(&transport, to, &heartbeat, shown.clone()).await),
+            Err(_) => drop(send(&heartbeat).await),
         }
     }
 }
@@ -198,5 +239,6 @@ impl Reign {
 impl Drop for Reign {
     fn drop(&mut self) {
         self.beats.iter().for_each(JoinHandle::abort);
+        self.premise.iter().for_each(Premise::resigns);
     }
 }

@@ -11,6 +11,7 @@ use fairpost_proto::entry::Command;
 use fairpost_proto::evidence::{Answer, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::request::Method;
+use fairpost_tests::rogue::scripted;
 use fairpost_tests::stage::{Place, Stage};
 use fairpost_tests::{Settings, call, envelope, eventually, request};
 use rand::seq::SliceRandom as _;
@@ -112,7 +113,7 @@ pub(crate) async fn play_with(
     for ally in allies {
         let cell = format!("{behaviour} as {role:?}, allied to {ally}");
         let replay = || format!("{cell}; replay with {SEED}={}", seed());
-        let story = async {
+        let story = async || {
             let began = Instant::now();
             let mut stage = match kept.take() {
                 Some(stage) => stage,
@@ -126,7 +127,7 @@ pub(crate) async fn play_with(
             println!("{cell}: all holds; set {ready:?}, done {acted:?}, checked {:?}", began.elapsed());
             anyhow::Ok(stage)
         };
-        let told = tokio::time::timeout(WHOLE, Box::pin(story)).await;
+        let told = tokio::time::timeout(WHOLE, scripted(story)).await;
         let told = told.with_context(|| format!("not done after {WHOLE:?}")).flatten();
         let stage = told.with_context(replay).unwrap_or_else(|error| panic!("{error:?}"));
         kept = Some(stage).filter(|_| role != Role::Leader);

@@ -21,7 +21,7 @@ use fairpost_node::consensus::message::TypeConfig;
 use fairpost_proto::entry::Command;
 use fairpost_proto::ids::Verdict;
 use fairpost_tests::Settings;
-use fairpost_tests::rogue::{Page, Reign};
+use fairpost_tests::rogue::{Page, Reign, scripted};
 use fairpost_tests::stage::{self, Place};
 
 /// How long a test may take as a whole.
@@ -45,8 +45,8 @@ impl DerefMut for Stage {
 }
 
 /// The test's whole story, in time.
-pub(crate) async fn told(story: impl Future<Output = ()>) {
-    tokio::time::timeout(WHOLE, story).await.expect("told in time");
+pub(crate) async fn told(story: impl AsyncFnMut()) {
+    tokio::time::timeout(WHOLE, scripted(story)).await.expect("told in time");
 }
 
 impl Stage {

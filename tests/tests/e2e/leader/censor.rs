@@ -98,5 +98,5 @@ async fn censored_until_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_censors_one_exchange_is_replaced() {
-    told(Box::pin(censored_until_replaced())).await;
+    told(censored_until_replaced).await;
 }

@@ -57,7 +57,7 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whom_no_majority_granted_it_is_not_followed() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::vacant(Settings::default()).await;
         let (rogue, own) = (&stage.rogue, stage.rogue.id());
         let (first, second) = (stage.honest[0], stage.honest[1]);
@@ -93,13 +93,13 @@ async fn a_leader_whom_no_majority_granted_it_is_not_followed() {
         refused(stage.beat(second, Vote::new_committed(term, own), renamed).await, "grant");
         stage.follow_an_honest_one().await;
         stage.decides_another().await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_term_that_a_member_calls_or_answers_with_ends_the_elections() {
-    told(Box::pin(async {
+    told(async || {
         let mut stage = Stage::set(Settings::default(), false).await;
         let own = stage.rogue.id();
         let last = stage.branch.last;
@@ -149,6 +149,6 @@ async fn no_term_that_a_member_calls_or_answers_with_ends_the_elections() {
         stage.cluster.signal(leads, "CONT").unwrap();
         stage.follow_an_honest_one().await;
         stage.decides_another().await;
-    }))
+    })
     .await;
 }

@@ -11,7 +11,7 @@ use super::{Stage, told};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_elected_leader_that_decides_otherwise_in_another_term_brings_about_one_token() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings::default()).await;
         let mut sealed = stage.seal();
         let (one, two) = (stage.honest[0], &stage.honest[1..]);
@@ -46,13 +46,13 @@ async fn an_elected_leader_that_decides_otherwise_in_another_term_brings_about_o
         // One node has another log than the rest, and goes back.
         stage.decides_another().await;
         stage.holds(&mut sealed).await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_elected_leader_takes_back_before_it_is_committed_decides_nothing() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings::default()).await;
         let mut sealed = stage.seal();
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
@@ -79,13 +79,13 @@ async fn what_an_elected_leader_takes_back_before_it_is_committed_decides_nothin
         drop(reign);
         stage.holds(&mut sealed).await;
         stage.decides_another().await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entry_that_an_elected_leader_calls_committed_at_one_node_alone_is_decided_by_all() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings::default()).await;
         let mut sealed = stage.seal();
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
@@ -113,6 +113,6 @@ async fn an_entry_that_an_elected_leader_calls_committed_at_one_node_alone_is_de
         })
         .await
         .unwrap();
-    }))
+    })
     .await;
 }

@@ -65,7 +65,7 @@ fn blank(log_id: LogId) -> Entry {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_elected_leader_sends_against_the_rules_is_not_stored() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings::default()).await;
         let mut branch = stage.branch.clone();
         let last = branch.last;
@@ -161,13 +161,13 @@ async fn what_an_elected_leader_sends_against_the_rules_is_not_stored() {
         let mut sealed = sealed;
         stage.holds(&mut sealed).await;
         stage.decides_another().await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backdated_entry_of_an_elected_leader_gets_no_vote_and_its_exchange_is_decided_without_it() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings { skew_millis: SKEW.millis(), ..Settings::default() }).await;
         let mut branch = stage.branch.clone();
         let reign = stage.rogue.elected(branch.last).await.unwrap();
@@ -213,6 +213,6 @@ async fn a_backdated_entry_of_an_elected_leader_gets_no_vote_and_its_exchange_is
         assert_eq!(opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(told))), mail());
         stage.holds(&mut sealed).await;
         stage.decides_another().await;
-    }))
+    })
     .await;
 }

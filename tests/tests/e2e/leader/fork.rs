@@ -14,23 +14,9 @@ use super::{Stage, told};
 /// A cluster with a fork, the mail that its logs differ about, and those that one server alone was shown.
 type Forked = (Stage, SealedMail, Vec<SealedMail>);
 
-/// How often an honest server may be elected in the same term as the rogue, and take its place.
-const TRIES: usize = 3;
-
 /// What each of the honest nodes is shown, in one place of the log, of one exchange; what the third alone is shown of further exchanges behind that,
 /// withdrawals or receipts whose deadline passes at once; and whether the rogue lends its vote to the first two.
 async fn forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> Forked {
-    let mut problem = None;
-    for _ in 0..TRIES {
-        match Box::pin(try_forked(kinds, more, lends)).await {
-            Ok(forked) => return forked,
-            Err(error) => problem = Some(error),
-        }
-    }
-    panic!("{problem:?}");
-}
-
-async fn try_forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> anyhow::Result<Forked> {
     let stage = Stage::usurped(Settings::default()).await;
     let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
     let (sealed, mut alone) = (stage.seal(), Vec::new());
@@ -43,7 +29,7 @@ async fn try_forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> anyho
         };
         let mut branch = stage.branch.clone();
         let page = branch.add(identity, leader, now, &[command]).unwrap();
-        reign.show(*node, &page).await?;
+        reign.show(*node, &page).await.unwrap();
         if lends && *node != stage.honest[2] {
             stage.decided(&[*node], page.block.sequence).await;
             let vote = stage.rogue.vote_for(&page);
@@ -59,11 +45,11 @@ async fn try_forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> anyho
                 let time = now.max(sealed.terms().created);
                 alone.push(sealed);
                 let page = branch.add(identity, leader, time, &[command]).unwrap();
-                reign.show(*node, &page).await?;
+                reign.show(*node, &page).await.unwrap();
             }
         }
     }
-    Ok((stage, sealed, alone))
+    (stage, sealed, alone)
 }
 
 impl Stage {
@@ -114,7 +100,7 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_shown_another_entry_goes_back_and_the_cluster_goes_on_without_the_rogue() {
-    told(Box::pin(async {
+    told(async || {
         let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
         let (stage, sealed, _) = Box::pin(forked(kinds, &[], false)).await;
         let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
@@ -123,13 +109,13 @@ async fn who_was_shown_another_entry_goes_back_and_the_cluster_goes_on_without_t
         stage.convicts().await;
         assert_eq!(stage.times_left(third).await, Some(1));
         assert_eq!((stage.times_left(first).await, stage.times_left(second).await), (Some(0), Some(0)));
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_was_shown_more_than_all_others_goes_back_too() {
-    told(Box::pin(async {
+    told(async || {
         let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
         let (stage, sealed, alone) = Box::pin(forked(kinds, &[Verdict::Withdrawn; 6], false)).await;
         stage.healed(sealed).await;
@@ -143,13 +129,13 @@ async fn who_was_shown_more_than_all_others_goes_back_too() {
                 decided.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(*node)));
             }
         }
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn receipts_that_were_shown_to_one_alone_and_came_too_late_hold_back_its_votes_until_they_expire() {
-    told(Box::pin(async {
+    told(async || {
         let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
         let (stage, sealed, alone) = Box::pin(forked(kinds, &[Verdict::Released; 12], false)).await;
         // As long as the log that the third has signed, and nobody else asks for anything.
@@ -160,13 +146,13 @@ async fn receipts_that_were_shown_to_one_alone_and_came_too_late_hold_back_its_v
         });
         long.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(stage.honest[2])));
         stage.healed(sealed).await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_who_were_shown_three_things_find_together_again() {
-    told(Box::pin(async {
+    told(async || {
         let kinds = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
         let (stage, sealed, _) = Box::pin(forked(kinds, &[], false)).await;
         stage.healed(sealed).await;
@@ -175,13 +161,13 @@ async fn three_who_were_shown_three_things_find_together_again() {
         }
         // Each has seen one of the three, and they have compared them.
         stage.convicts().await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_opened_with_the_rogues_share_is_proved_once_the_fork_is_healed() {
-    told(Box::pin(async {
+    told(async || {
         let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
         // Two have a certificate by its vote, and of its share only the recipient knows.
         let (stage, mut sealed, _) = Box::pin(forked(kinds, &[], true)).await;
@@ -195,13 +181,13 @@ async fn what_was_opened_with_the_rogues_share_is_proved_once_the_fork_is_healed
         assert_eq!(report.verdict, Verdict::Released, "whoever could open can be proved against");
         assert_eq!(stage.healed(sealed).await, Verdict::Released);
         stage.convicts().await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_opened_is_proved_although_one_server_can_never_have_it_in_its_log() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings::default()).await;
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
         let (other, mut sealed) = (stage.seal(), stage.seal());
@@ -232,6 +218,6 @@ async fn what_was_opened_is_proved_although_one_server_can_never_have_it_in_its_
         assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Released]));
         let report = prove(&stage.client(others[0]), &stage.people, &mut sealed).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released, "whoever could open can be proved against");
-    }))
+    })
     .await;
 }

@@ -90,7 +90,7 @@ impl Split {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_elected_leader_that_lends_its_vote_to_both_sides_brings_about_one_token() {
-    told(Box::pin(async {
+    told(async || {
         let split = Box::pin(Split::shown()).await;
         split.give_both();
         split.lend_to_two().await;
@@ -101,13 +101,13 @@ async fn an_elected_leader_that_lends_its_vote_to_both_sides_brings_about_one_to
         assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Released]));
         split.lend_to_third().await;
         Box::pin(split.ends(&[Verdict::Released])).await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_elected_leader_that_lends_its_vote_to_the_lesser_side_first_brings_about_no_token_there() {
-    told(Box::pin(async {
+    told(async || {
         let split = Box::pin(Split::shown()).await;
         split.give_both();
         split.stage.decided(&split.two, split.released.1.block.sequence).await;
@@ -119,13 +119,13 @@ async fn an_elected_leader_that_lends_its_vote_to_the_lesser_side_first_brings_a
         assert_eq!(own.unwrap().map(|(verdict, _)| verdict), None, "two votes are no certificate");
         split.lend_to_two().await;
         Box::pin(split.ends(&[Verdict::Released])).await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vote_that_an_elected_leader_keeps_back_brings_about_no_second_token() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings { skew_millis: SKEW, ..Settings::default() }).await;
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
         let (mut sealed, mut branch) = (stage.seal(), stage.branch.clone());
@@ -195,7 +195,7 @@ async fn a_vote_that_an_elected_leader_keeps_back_brings_about_no_second_token()
         stage.decides_another().await;
         stage.holds(&mut sealed).await;
         assert_eq!(stage.tokens(&sealed).await, BTreeSet::from([Verdict::Refused]));
-    }))
+    })
     .await;
 }
 

@@ -1,30 +1,19 @@
 //! It leaves the others with logs in which they can't go on together, however far each goes back, and falls silent: they begin their log anew.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use fairpost_node::consensus::message::{Appended, EntryPayload, LogId};
+use fairpost_node::consensus::message::{Appended, EntryPayload};
 use fairpost_tests::rogue::{Branch, Page, Reign};
 use fairpost_tests::{Settings, eventually};
 use futures::future::try_join_all;
 
 use super::{Stage, told};
 
-/// How long the rogue has to be elected a second time. Once another leads it never is.
-const ELECTED: Duration = Duration::from_secs(15);
-/// How often others may be faster.
-const TRIES: usize = 5;
-
 impl Stage {
     /// What this branch says next, by the leader of a reign: a withdrawal of a new mail.
     fn write(&self, branch: &mut Branch, reign: &Reign) -> Page {
         let command = self.withdrawal(&self.seal());
         branch.add(&self.rogue.identity, reign.leader(), fairpost::now(), &[command]).unwrap()
-    }
-
-    /// The rogue ends its reign, and is elected again, with a log that ends so; none if another was faster.
-    async fn reigns_again(&self, reign: Reign, last: LogId) -> Option<Reign> {
-        drop(reign);
-        tokio::time::timeout(ELECTED, self.rogue.elected(last)).await.ok()?.ok()
     }
 
     /// The honest begin their log anew, and go on with the rogue silent.
@@ -41,42 +30,34 @@ impl Stage {
     }
 }
 
-/// The rogue leads in two terms, and shows in each others an entry in the same place; none if another was elected in between.
-async fn two_terms(stage: &Stage) -> Option<()> {
-    let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
-    let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
-    // Entries that decide nothing: nobody signs them, and so nobody hears that others have something else.
-    let (before, entry) = stage.branch.clone().add_other(reign.leader(), EntryPayload::Blank);
-    let place = entry.log_id;
-    for node in [first, second] {
-        let taken = reign.send(node, Some(before), vec![entry.clone()], Some(place)).await.unwrap();
-        assert_eq!(taken.unwrap(), Appended::Success);
-    }
-    let again = stage.reigns_again(reign, place).await?;
-    let (_, contrary) = stage.branch.clone().add_other(again.leader(), EntryPayload::Blank);
-    let committed = Some(contrary.log_id);
-    let taken = again.send(third, Some(before), vec![contrary], committed).await.ok()?;
-    (taken.ok()? == Appended::Success).then_some(())
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_of_two_terms_in_one_place_heal() {
-    told(Box::pin(async {
-        for _ in 0..TRIES {
-            let stage = Stage::usurped(Settings::default()).await;
-            if two_terms(&stage).await.is_some() {
-                return stage.begins_anew().await;
-            }
-            println!("the rogue is not elected again: another was faster");
-        }
-        panic!("the rogue is never elected again");
-    }))
+    told(async || {
+        let stage = Stage::usurped(Settings::default()).await;
+        let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
+        let shows = async |reign: &Reign, node| {
+            // An entry that decides nothing: nobody signs it, and so nobody hears that others have something else.
+            let (before, entry) = stage.branch.clone().add_other(reign.leader(), EntryPayload::Blank);
+            let place = entry.log_id;
+            let taken = reign.send(node, Some(before), vec![entry], Some(place)).await.unwrap();
+            assert_eq!(taken.unwrap(), Appended::Success);
+            place
+        };
+        let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
+        shows(&reign, first).await;
+        let place = shows(&reign, second).await;
+        drop(reign);
+        let again = stage.rogue.elected(place).await.unwrap();
+        shows(&again, third).await;
+        drop(again);
+        stage.begins_anew().await;
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_with_the_same_leaves_heal() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::usurped(Settings::default()).await;
         let third = stage.honest[2];
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
@@ -93,13 +74,13 @@ async fn entries_with_the_same_leaves_heal() {
         try_join_all(stage.honest.iter().map(|node| reign.show(*node, &next))).await.unwrap();
         drop(reign);
         stage.begins_anew().await;
-    }))
+    })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_logs_that_quorums_signed_heal() {
-    told(Box::pin(async {
+    told(async || {
         let mut stage = Stage::usurped(Settings::default()).await;
         let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
@@ -133,6 +114,6 @@ async fn two_logs_that_quorums_signed_heal() {
         // Now a quorum has signed what the second has, too.
         stage.lend(&one, &[second]).await;
         stage.begins_anew().await;
-    }))
+    })
     .await;
 }

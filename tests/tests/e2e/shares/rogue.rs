@@ -49,7 +49,7 @@ const EXCHANGES: usize = 40;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_missing_and_foreign_shares_of_a_member_spoil_no_token() {
-    told(Box::pin(async {
+    told(async || {
         let stage = Stage::set(Settings::default(), false).await;
         let (contact, liar) = (stage.honest[0], stage.rogue.id() as usize);
         let name = stage.cluster.nodes[liar].name.clone();
@@ -72,7 +72,7 @@ async fn stale_missing_and_foreign_shares_of_a_member_spoil_no_token() {
             }
         }
         stage.decides_another().await;
-    }))
+    })
     .await;
 }
 
