@@ -20,8 +20,8 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyUsagePurpose, PKCS_ED25519, PublicKeyData as _, SanType,
-    SerialNumber,
+    ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints, PKCS_ED25519,
+    PublicKeyData as _, SanType, SerialNumber,
 };
 use zeroize::Zeroizing;
 
@@ -110,6 +110,17 @@ pub enum Error {
 /// Makes a CA in `folder`, which is made if it is missing. Gives its certificate, DER. A CA that is there already is
 /// not touched, also where its key is kept elsewhere: that is an error.
 pub fn init(folder: &Path, name: &str, now: Timestamp) -> Result<Vec<u8>, Error> {
+    init_for_domains(folder, name, &[], now)
+}
+
+/// The same, bound by name constraints (RFC 5280 §4.2.1.10): no server and no judge believes what it certifies for an address elsewhere than at these
+/// domains. With a dot in front, a domain stands for all below it. Without any it is not bound. Only clusters of level 2 believe a bound CA at all.
+pub fn init_for_domains(
+    folder: &Path,
+    name: &str,
+    domains: &[String],
+    now: Timestamp,
+) -> Result<Vec<u8>, Error> {
     fs::create_dir_all(folder).map_err(|source| Error::Io { path: folder.to_owned(), source })?;
     let files = [CERTIFICATE, KEY].map(|name| folder.join(name));
     if let Some(path) = files.iter().find(|path| path.symlink_metadata().is_ok()) {
@@ -119,6 +130,9 @@ pub fn init(folder: &Path, name: &str, now: Timestamp) -> Result<Vec<u8>, Error>
     let mut parameters = parameters(name, now, CA_DAYS);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let permitted_subtrees: Vec<_> = domains.iter().cloned().map(GeneralSubtree::Rfc822Name).collect();
+    parameters.name_constraints =
+        (!domains.is_empty()).then(|| NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     let certificate = parameters.self_signed(&x509::Signer::new(&key)).map_err(Error::Certificate)?;
 
     let mut text = Zeroizing::new(String::with_capacity(512));
@@ -268,6 +282,26 @@ mod tests {
         assert!(verify("bob@example.org", now).is_err());
         let (_other, anchor, _) = self::ca();
         assert!(chain.verify(&[anchor], "alice@example.org", now).is_err());
+    }
+
+    #[test]
+    fn a_bound_authority_vouches_for_its_domains_alone() {
+        let (folder, now) = (tempfile::tempdir().unwrap(), crate::now());
+        let domains = ["example.org", ".example.net"].map(str::to_owned);
+        let anchors =
+            [Anchor::parse(init_for_domains(folder.path(), "Bound CA", &domains, now).unwrap()).unwrap()];
+        let key = SigningKey::generate(&mut OsRng).verifying_key();
+        for (text, is_believed) in [
+            ("anna@example.org", true),
+            ("anna@post.example.net", true),
+            ("anna@example.net", false),
+            ("anna@post.example.org", false),
+            ("anna@example.com", false),
+        ] {
+            let chain =
+                parse_chain(&issue_for_key(folder.path(), &address(text), &key, 1, now).unwrap()).unwrap();
+            assert_eq!(chain.verify(&anchors, text, now).is_ok(), is_believed, "{text}");
+        }
     }
 
     #[test]

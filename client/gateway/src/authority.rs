@@ -49,7 +49,7 @@ pub fn all(config: &Config) -> impl Iterator<Item = (Certified, &Path)> {
 ///
 /// When its files can't be read, or do not go together.
 pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Timestamp> {
-    let somebody = somebody(config)?;
+    let somebody = somebody(config.customers.first().context("customers is empty")?)?;
     match ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), TOO_MANY_DAYS, now) {
         Err(ca::Error::Days { not_after, .. }) => Ok(not_after),
         Err(error) => Err(error.into()),
@@ -57,13 +57,13 @@ pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Tim
     }
 }
 
-/// Whether the cluster believes whom this authority certifies: tried with a key that is thrown away.
+/// Whether the cluster believes whom this authority certifies at this domain: tried with a key that is thrown away.
 ///
 /// # Errors
 ///
 /// When the authority can't certify anybody now, or the cluster would not believe it.
-pub fn is_believed(config: &Config, folder: &Path, cluster: &Trust, now: Timestamp) -> anyhow::Result<()> {
-    let mut somebody = somebody(config)?;
+pub fn is_believed(domain: &str, folder: &Path, cluster: &Trust, now: Timestamp) -> anyhow::Result<()> {
+    let mut somebody = somebody(domain)?;
     let certificate = ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), 1, now)?;
     somebody.install(&certificate, now)?;
     match somebody.standing(Some(cluster), now).problem {
@@ -72,9 +72,8 @@ pub fn is_believed(config: &Config, folder: &Path, cluster: &Trust, now: Timesta
     }
 }
 
-/// A customer who is none.
-fn somebody(config: &Config) -> anyhow::Result<Identity> {
-    let domain = config.customers.first().context("customers is empty")?;
+/// Somebody at this domain who is nobody.
+fn somebody(domain: &str) -> anyhow::Result<Identity> {
     let address = format!("nobody@{domain}");
     Ok(Identity::generate(Address::parse(&address).with_context(|| format!("customers: {domain}"))?))
 }

@@ -38,8 +38,15 @@ pub(crate) struct Provider {
 
 impl Provider {
     pub(crate) fn new() -> Self {
+        Self::bound_to(&[])
+    }
+
+    /// One whose authority is bound to these domains.
+    pub(crate) fn bound_to(domains: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let authority = ca::init(&folder.path().join("ca"), "Test CA", fairpost::now()).unwrap();
+        let domains: Vec<_> = domains.iter().map(ToString::to_string).collect();
+        let authority =
+            ca::init_for_domains(&folder.path().join("ca"), "Test CA", &domains, fairpost::now()).unwrap();
         let (trust, shares) = cluster(authority);
         let provider = Self { folder, trust, shares };
         trust::save(&provider.trust_file(), &provider.trust).unwrap();

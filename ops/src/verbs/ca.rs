@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
-use fairpost::{address, ca, certificates};
+use fairpost::{Address, address, ca, certificates};
 use fairpost_ops::{operator, revocation, settings};
 
 use crate::Verb;
@@ -26,6 +26,10 @@ pub(crate) enum Ca {
         /// The name in its certificate.
         #[arg(long, default_value = "Fairpost development CA")]
         name: String,
+        /// Bind it to this mail domain, or with a dot in front to all below it: servers and judges believe it for no other address. May be given more
+        /// than once. It takes a cluster of level 2.
+        #[arg(long = "domain", value_name = "DOMAIN", value_parser = domain)]
+        domains: Vec<String>,
     },
     /// Issue a certificate for an address; the PEM goes to standard output.
     #[command(
@@ -61,11 +65,22 @@ pub(crate) enum Ca {
     },
 }
 
+/// A domain as addresses in certificates have it.
+fn domain(text: &str) -> Result<String, String> {
+    let (dot, name) = text.strip_prefix('.').map_or(("", text), |name| (".", name));
+    let wrong = || {
+        "expected a mail domain such as example.org, or .example.org for all below it; with umlauts as xn--"
+            .to_owned()
+    };
+    let address = Address::parse(&format!("nobody@{}", name.to_ascii_lowercase())).map_err(|_| wrong())?;
+    address.as_str().strip_prefix("nobody@").map(|name| format!("{dot}{name}")).ok_or_else(wrong)
+}
+
 impl Verb for Ca {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
-            Self::Init { dir, name } => {
-                ca::init(&dir, &name, operator::now())?;
+            Self::Init { dir, name, domains } => {
+                ca::init_for_domains(&dir, &name, &domains, operator::now())?;
                 print(&format!("{}\n", dir.join("ca.crt").display()))?;
             }
             Self::Revoke { ca, cluster, certificate } => {

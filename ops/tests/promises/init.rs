@@ -426,3 +426,17 @@ fn servers_that_never_met_become_a_proposal_that_two_operators_approve() {
 fn agreed(folder: &Path) -> Proposal {
     proposal::read(&folder.join("cluster.proposal")).unwrap().agreed().unwrap().clone()
 }
+
+#[test]
+fn an_authority_is_bound_to_named_domains() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().display().to_string();
+    let refused = command(&["ca", "init", "--dir", &dir, "--domain", "anna@example.org"]);
+    assert!(refused.status.code() == Some(64) && stderr(&refused).contains("a mail domain"), "{refused:?}");
+    let made = command(&["ca", "init", "--dir", &dir, "--domain", "Example.ORG", "--domain", ".example.net"]);
+    assert!(made.status.success(), "{made:?}");
+    let shown = ["x509", "-noout", "-ext", "nameConstraints", "-in", &format!("{dir}/ca.crt")];
+    let shown = String::from_utf8(Command::new("openssl").args(shown).output().unwrap().stdout).unwrap();
+    let words: Vec<_> = shown.split_whitespace().skip(3).collect();
+    assert_eq!(words, ["critical", "Permitted:", "email:example.org", "email:.example.net"]);
+}

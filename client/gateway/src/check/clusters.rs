@@ -1,19 +1,24 @@
 //! The clusters: reached from here, and of one mind with this machine's clock and with the provider's authorities.
 
+use std::path::Path;
 use std::time::Duration;
 
 use fairpost::seal::clock::Clock;
 use fairpost::{Trust, trust};
 
 use super::{Check, Finding, Level};
-use crate::{Config, authority, clusters};
+use crate::authority::{self, Certified};
+use crate::{Config, clusters};
+
+/// A domain that is nobody's (RFC 2606), and that no authority is bound to.
+const ELSEWHERE: &str = "elsewhere.invalid";
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = Vec::new();
     for cluster in &config.clusters {
         let check = Check { name: "cluster", subject: &cluster.name };
         let trust = match trust::load(&cluster.trust) {
-            Ok(trust) => trust,
+            Ok(trust) => trust::newest(&config.data, trust),
             Err(error) => {
                 let advice = "put the cluster's trust file there: its operators hand it out";
                 checks.push(check.fails(error, advice));
@@ -21,7 +26,10 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             }
         };
         checks.push(reached(check, cluster, &trust, patience).await);
-        checks.extend(believes(config, &cluster.name, &trust));
+        checks.extend(
+            authority::all(config)
+                .map(|(certified, folder)| believes(config, &cluster.name, &trust, certified, folder)),
+        );
     }
     checks
 }
@@ -49,17 +57,26 @@ async fn reached(
     }
 }
 
-/// Whether the cluster believes whom this provider certifies.
-fn believes<'c>(config: &'c Config, name: &'c str, trust: &'c Trust) -> impl Iterator<Item = Finding> + 'c {
-    authority::all(config).map(move |(certified, folder)| {
-        let check = Check { name: "authority in the cluster's view", subject: name };
-        match authority::is_believed(config, folder, trust, fairpost::now()) {
-            Ok(()) => check.ok(format!("it believes whom {} certifies", certified.key())),
-            Err(error) => {
-                let found = format!("{}: {error:#}", certified.key());
-                let advice = "only authorities that stood in the cluster's proposal count: use one of those, or another cluster";
-                check.fails(found, advice)
-            }
-        }
-    })
+/// Whether the cluster believes whom an authority certifies: all whom it is for, and no others.
+fn believes(config: &Config, name: &str, trust: &Trust, certified: Certified, folder: &Path) -> Finding {
+    let (check, key) = (Check { name: "authority in the cluster's view", subject: name }, certified.key());
+    let at = |domain: &str| authority::is_believed(domain, folder, trust, fairpost::now());
+    let refused = config.customers.iter().find_map(|domain| at(domain).err());
+    match (certified, refused, at(ELSEWHERE).is_ok()) {
+        (_, Some(error), _) => check.fails(
+            format!("{key}: {error:#}"),
+            "only the cluster's authorities count, each for its domains: its operators add one by `fairpostctl authority add`",
+        ),
+        (Certified::Customers, None, true) => check.is(
+            Level::Note,
+            format!("it believes {key} for any address, so whoever has its key can write in anybody's name"),
+            "take one that is bound to the customers' domains: `fairpostctl ca init --domain`",
+        ),
+        (Certified::Recipients, None, false) => check.is(
+            Level::Warning,
+            format!("{key} is bound to domains: recipients elsewhere can't accept without a card"),
+            "take one that is not bound",
+        ),
+        _ => check.ok(format!("it believes whom {key} certifies")),
+    }
 }

@@ -124,12 +124,31 @@ async fn an_authority_that_no_cluster_knows_is_found() {
     let look = async || clusters::look(&provider.config(""), Duration::from_millis(100)).await;
     let name = "authority in the cluster's view";
     let checks = look().await;
-    assert_eq!([level(&checks, "cluster"), level(&checks, name)], [Level::Failure, Level::Ok], "{checks:#?}");
+    assert_eq!(
+        [level(&checks, "cluster"), level(&checks, name)],
+        [Level::Failure, Level::Note],
+        "{checks:#?}"
+    );
     let authority = provider.folder.path().join("ca");
     std::fs::remove_dir_all(&authority).unwrap();
     ca::init(&authority, "Another CA", fairpost::now()).unwrap();
     let checks = look().await;
     assert_eq!(level(&checks, name), Level::Failure, "{checks:#?}");
+}
+
+#[tokio::test]
+async fn an_authority_must_be_bound_just_so() {
+    let levels = async |domains: &[&str]| {
+        let provider = Provider::bound_to(domains);
+        let config = provider
+            .config("[pickup]\nlisten = '127.0.0.1:1'\nurl = 'https://p.example.org'\nauthority = 'ca'\n");
+        let checks = clusters::look(&config, Duration::from_millis(100)).await;
+        checks.iter().skip(1).map(|finding| finding.level).collect::<Vec<_>>()
+    };
+    // For customers, and for recipients.
+    assert_eq!(levels(&[]).await, [Level::Note, Level::Ok]);
+    assert_eq!(levels(&["example.org", "example.com"]).await, [Level::Ok, Level::Warning]);
+    assert_eq!(levels(&["example.org"]).await, [Level::Failure; 2]);
 }
 
 #[tokio::test]
