@@ -82,6 +82,9 @@ pub struct Config {
     pub name: String,
     /// Where it serves gRPC: address and port.
     pub listen: SocketAddr,
+    /// Where the member's retired servers listened: clients with old trust files are served there as well.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_listen: Vec<SocketAddr>,
     /// Where it serves metrics over plain HTTP; none: nowhere. A loopback address: nothing without TLS leaves the
     /// machine.
     #[serde(default)]
@@ -118,9 +121,6 @@ pub struct Config {
     pub limits: Limits,
     #[serde(default)]
     pub telemetry: Telemetry,
-    /// Whether its epoch is over, and later ones answer for that: then it does nothing but run the server of the next epoch beside itself.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub retired: bool,
     /// How it joins a cluster that has a key already; none: it is in the first epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub joins: Option<Joins>,
@@ -298,11 +298,6 @@ impl Limits {
         }
         Ok(())
     }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
-const fn is_false(value: &bool) -> bool {
-    !*value
 }
 
 fn default_data() -> PathBuf {

@@ -4,9 +4,11 @@
 
 mod ceremony;
 mod disks;
+mod epochs;
 mod error;
 mod files;
 mod joining;
+mod listeners;
 mod options;
 mod seen;
 
@@ -18,7 +20,6 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::VerifyingKey;
 use fairpost_api::limits;
-use fairpost_api::tls::Credentials;
 use fairpost_api::v1::admin_server::AdminServer;
 use fairpost_api::v1::audit_server::AuditServer;
 use fairpost_api::v1::ceremony_server::CeremonyServer;
@@ -31,10 +32,8 @@ use fairpost_api::v1::tokens_server::TokensServer;
 use fairpost_proto::chain;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::level::Level;
-use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 use futures::future::{BoxFuture, LocalBoxFuture};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::service::interceptor::InterceptedService;
@@ -62,15 +61,14 @@ use crate::ceremony::service::{CeremonyService, Stage};
 use crate::config::Config;
 use crate::consensus::{self, Electorate, purge, sequencer};
 use crate::epochs::archives::Archives;
-use crate::epochs::beside::Beside;
-use crate::epochs::elsewhere::{Elsewhere, Servers};
+use crate::epochs::beside::{self, Beside};
 use crate::epochs::ending::Ending;
+use crate::epochs::known::{Files, at_own_epoch};
 use crate::epochs::member::Member;
 use crate::host::clock;
 use crate::host::drain::Drain;
 use crate::host::notify::Manager;
 use crate::keys::{self, Held, TlsFile, load_credentials};
-use crate::ledger::End;
 use crate::machine::{self, LedgerMachine};
 use crate::members::{MemberClients, Members};
 use crate::recovery::fork::heads::Heads;
@@ -81,10 +79,11 @@ use crate::telemetry::{self, CountVerdicts, Life, Own, Running, vitals};
 use crate::witness::collect::Collector;
 use crate::witness::records::SigningState;
 use crate::witness::{self, Signs, blame, combine, copies, rounds};
-use crate::{epochs, space, store};
+use crate::{space, store};
 use disks::Disks;
 pub use error::Error;
 use files::{load_identity, load_share, load_trust};
+use listeners::{listen, listen_everywhere};
 use options::{incoming, raft_options, server};
 use seen::Unvoted;
 
@@ -132,13 +131,17 @@ pub fn run(
 }
 
 async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()>) -> Result<Stopped, Error> {
+    let files = Files::new(&config.data);
+    if files.is_retired() {
+        return epochs::retired(&config, &manager, stop).await;
+    }
     let started = Instant::now();
     let made = Paths::new(&config);
     // Ports before data: a second process fails before it touches anything.
     let (shown, _serving) = show(&config, started).await?;
     let (mut has_joined, mut passphrase) = (false, None);
     loop {
-        let due = epochs::joining::due(&config)?;
+        let due = crate::epochs::joining::due(&config)?;
         if due.is_nothing() {
             break;
         }
@@ -159,16 +162,13 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
         shown.is(Life::Starting);
     }
     complete(&config, &made)?;
-    let trust = Arc::new(epochs::known::at_own_epoch(&config.data, load_trust(&config)?)?);
+    let trust = Arc::new(at_own_epoch(&config.data, load_trust(&config)?)?);
     let view = Arc::new(trust.view().clone());
     let found = view.parameters().feature_level;
     Level::new(found).ok_or(Error::Level { found })?;
     let (index, identity) = load_identity(&config, view.members(), &config.trust)?;
     let identity_key = identity.verifying_key();
     let credentials = load_credentials(&config.tls, &config.name, &identity.verifying_key())?;
-    if config.retired {
-        return Ok(retire(Beside::new(&config, trust, identity), &manager, stop).await);
-    }
     let mut share = load_share(&config, &view, &made)?;
     if let Some(passphrase) = passphrase.filter(|_| share.held() == Held::Locked) {
         share.unlock(Some(&passphrase))?;
@@ -176,15 +176,14 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
     let has_share = share.held() != Held::Nothing;
     keys::expect_data(&config, share.as_ref())?;
 
-    let listener = listen(&config).await?;
+    let listeners = listen_everywhere(&config).await?;
     let (halt, halted) = watch::channel(false);
     let (fatal, mut failed) = watch::channel(None::<String>);
     let disks = Disks::open(&config, &view, &fatal)?;
 
     let ledger = disks.ledger.clone();
-    let files = epochs::known::Files::new(&config.data);
     let archives = Archives { trust: Arc::clone(&trust), archive: disks.archive.clone() };
-    let (elsewhere, newest) = neighbours(&files, &archives, &ledger, &credentials)?;
+    let (elsewhere, newest) = epochs::neighbours(&files, &archives, &ledger, &credentials)?;
     let log = consensus::LogStore::open(
         disks.log.clone(),
         disks.log_writer.clone(),
@@ -327,6 +326,7 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
         started,
         tls: tls_file.clone(),
         data: config.data.clone(),
+        epoch_before_until: elsewhere.before_until(),
         acknowledgements: telemetry::Acknowledgements::open(&config.data, &view),
     };
     let looking = health::Service { own: own.clone(), reporter, manager: manager.clone() };
@@ -390,7 +390,7 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
     let drain = contact.drain.clone();
     let gate = Gate::new(&view);
     let reloading = tokio::spawn(tls_file.clone().reload_on_hangup());
-    let incoming = incoming(listener, &credentials, &config.limits, &gate)?;
+    let incoming = incoming(listeners, &credentials, &config.limits, &gate)?;
     let admission = Admission::new(&config.limits);
     let arrivals = Arrivals::new(Arc::clone(&admission), gate.clone(), &config.limits);
     let sampling =
@@ -586,49 +586,6 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
     }
 }
 
-/// Does nothing but run the server of the next epoch.
-async fn retire(beside: Beside, manager: &Manager, stop: impl Future<Output = ()>) -> Stopped {
-    let (halt, halted) = watch::channel(false);
-    let hosting = tokio::spawn(beside.run(halted));
-    info!("retired: this server runs that of the next epoch, and nothing else");
-    manager.ready();
-    manager.status("retired: it runs the server of the next epoch");
-    stop.await;
-    halt.send_replace(true);
-    let _ = hosting.await;
-    Stopped::Asked
-}
-
-/// What this node knows of the epochs beside its own: who answers for their exchanges, and the newest trust.
-fn neighbours(
-    files: &epochs::known::Files,
-    archives: &Archives,
-    ledger: &store::Ledger,
-    credentials: &Credentials,
-) -> Result<(Elsewhere, watch::Sender<Arc<Trust>>), Error> {
-    let trust = &archives.trust;
-    let (elsewhere, newest) = (Elsewhere::default(), watch::Sender::new(Arc::clone(trust)));
-    if let Some(successor) = files.successor(trust)? {
-        ledger.tenure().end(End { with: successor.from, is_agreed: false });
-    }
-    if let Some(next) = files.next()? {
-        ledger.tenure().end(End { with: next.from, is_agreed: true });
-        elsewhere.next(Servers::new(next.trust.view(), credentials)?);
-        newest.send_replace(Arc::new(next.trust));
-    }
-    if let Some(own) = files.own()? {
-        ledger.tenure().begin(own.from);
-        let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
-        if let Some(before) = before.filter(|_| !own.is_after_loss()) {
-            elsewhere.before(Servers::new(before, credentials)?);
-        }
-        if own.is_after_loss() || archives.has_epoch_before()? {
-            elsewhere.before_is_over();
-        }
-    }
-    Ok((elsewhere, newest))
-}
-
 /// The id of this view's Raft: no message of one epoch is taken for one of another.
 fn raft_group(view: &View) -> ClusterId {
     if view.epoch() == 0 { view.cluster() } else { ClusterId::new(*view.digest().as_bytes()) }
@@ -675,11 +632,6 @@ async fn watch_convicted(
     }
 }
 
-async fn listen(config: &Config) -> Result<TcpListener, Error> {
-    let address = config.listen;
-    TcpListener::bind(address).await.map_err(|source| Error::Listen { address, source })
-}
-
 fn watch_over<E: std::fmt::Display + Send + 'static>(
     what: &'static str,
     fatal: watch::Sender<Option<String>>,
@@ -707,7 +659,7 @@ async fn show(config: &Config, started: Instant) -> Result<(telemetry::Handle, J
     retention::describe();
     fork::describe();
     healing::describe();
-    epochs::beside::describe();
+    beside::describe();
     crate::ledger::metrics::describe();
     witness::metrics::describe();
     copies::metrics::describe();

@@ -210,6 +210,15 @@ groups:
           description: "The server that {{ $labels.instance }} runs beside itself for the next epoch has ended again and again."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnextserverfails"
 
+      - alert: FairpostEpochNotRetired
+        expr: max by (job, instance) (fairpost_epoch_before_until_timestamp_seconds) > 0 < time()
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has not retired the epoch before"
+          description: "The last deadline of the epoch before is over. Each share of that epoch that is left is a part of the cluster's key."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochnotretired"
+
       - alert: FairpostNewEra
         expr: max by (job) (fairpost_era) > min_over_time(max by (job) (fairpost_era)[1h:15s])
         labels:

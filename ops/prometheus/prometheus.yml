@@ -18,7 +18,7 @@ rule_files:
 #         - targets: ["127.0.0.1:9093"]
 
 scrape_configs:
-  # One job for each cluster: alerts and dashboards tell clusters apart by it. Its name must begin with fairpost.
+  # One job for each cluster, and after a change for each of its epochs that runs: alerts and dashboards tell them apart by it. Its name must begin with fairpost.
   - job_name: fairpost
     static_configs:
       - targets: ["127.0.0.1:7501", "127.0.0.1:7502", "127.0.0.1:7503", "127.0.0.1:7504"]

@@ -164,7 +164,11 @@ pub struct Renewed {
 ///
 /// If the files do not go together, or can't be written: then all is as it was.
 pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<Renewed, Error> {
-    let config = Config::load_from_outside(config).map_err(settings::Error::from)?;
+    let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
+    // They all show the same file.
+    let servers =
+        crate::lineage::serving(config)?.iter().map(|path| load(path)).collect::<Result<Vec<_>, _>>()?;
+    let config = load(config)?;
     let trust = settings::own_trust(&config)?;
     let (member, identity) = settings::identify(&config, trust.view().members(), &config.trust)?;
     let target: Target =
@@ -179,8 +183,11 @@ pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<
     }
     let operator = Operator::open(&config.identity)?;
     let telling = async {
-        let mut client = admin(&operator, &at_home(&config, member), patience)?;
-        client.reload_tls(ReloadTlsRequest {}).await.map_err(|status| explain(&status))
+        for server in &servers {
+            let mut client = admin(&operator, &at_home(server, member), patience)?;
+            client.reload_tls(ReloadTlsRequest {}).await.map_err(|status| explain(&status))?;
+        }
+        Ok(())
     };
     let told = tokio::time::timeout(patience, telling).await;
     let told = told.unwrap_or_else(|_| Err(format!("no answer within {patience:?}")));

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use fairpost::client::{self, Client};
 use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
@@ -65,6 +66,11 @@ impl Cluster {
     /// The newest view in the trust file.
     pub fn view(&self) -> &View {
         self.trust.view()
+    }
+
+    /// The same as it was in this epoch, if there was such.
+    pub fn at(&self, epoch: u32) -> Option<Self> {
+        Some(Self { trust: self.trust.at(epoch)?, operator: self.operator.clone(), patience: self.patience })
     }
 
     /// The operators' service of a member. It connects when it is first used.
@@ -133,6 +139,15 @@ impl Cluster {
                 .collect()),
         }
     }
+}
+
+/// The newest trust that any server of this cluster has; this one where nobody answers.
+///
+/// # Errors
+///
+/// If a member's address is none.
+pub async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
+    Ok(Client::new(trust, client::Options::default())?.latest_trust().await)
 }
 
 /// That the operator's key is none of the cluster's, where so many members may lie: one alone could have an outage taken for that.

@@ -12,9 +12,11 @@
 //! - [`evidence`]: a node's evidence log, taken to a file and verified there.
 //! - [`exchange`]: exchanges, as the nodes have them.
 //! - [`init`]: all nodes of a cluster for one machine, with keys, a proposal and a development CA.
+//! - [`lineage`]: a member's servers of several epochs on one machine.
 //! - [`member`]: has one member step down, or takes it out of service.
 //! - [`node`]: one new server, with its keys and its card.
 //! - [`proposal`]: who is to be in a new cluster, and which operators agreed to it.
+//! - [`retire`](mod@retire): the end of an epoch on a member's machine.
 //! - [`revocation`]: people's certificates that count no more.
 //! - [`status`]: how every member is, and what that means for the cluster.
 //! - [`settings`]: each value of a node's configuration, and where it comes from.
@@ -40,11 +42,13 @@ pub mod doctor;
 pub mod evidence;
 pub mod exchange;
 pub mod init;
+pub mod lineage;
 mod log_filter;
 pub mod member;
 pub mod node;
 pub mod operator;
 pub mod proposal;
+pub mod retire;
 pub mod revocation;
 pub mod settings;
 pub mod share;

@@ -175,7 +175,8 @@ impl Before {
         match joins {
             Joins::New(trust) => Ok(Self { trust: fairpost::trust::load(trust)?, member: None }),
             Joins::Stays(config) => {
-                let config = Config::load_from_outside(config)?;
+                let newest = crate::lineage::newest(config).unwrap_or_else(|_| config.clone());
+                let config = Config::load_from_outside(&newest)?;
                 let share = std::path::absolute(&config.share)
                     .map_err(|source| Error::Io { path: config.share.clone(), source })?;
                 let member = Some((operator::read_key(&config.identity)?, Share::File(share)));

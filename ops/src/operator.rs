@@ -46,6 +46,7 @@ pub enum Error {
 }
 
 /// Who asks: TLS credentials that speak for an operator's key.
+#[derive(Clone)]
 pub struct Operator {
     credentials: Credentials,
 }

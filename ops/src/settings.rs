@@ -63,6 +63,12 @@ pub enum Error {
         /// What is wrong.
         problem: String,
     },
+    /// The member has left, and its last epoch is over.
+    #[error("the server of {path} has retired, and its member has no later one: nothing of it needs to run")]
+    Retired {
+        /// The configuration.
+        path: PathBuf,
+    },
     /// The server can't join a cluster.
     #[error(transparent)]
     Joining(#[from] joining::Error),

@@ -149,6 +149,12 @@ pub fn is_after_loss(said: &[u8]) -> bool {
     !Reader::new(said).at_array()
 }
 
+/// When the last exchange can expire that was created by then under this view's rules, which no change alters.
+pub fn last_deadline(view: &View, created: Timestamp) -> Timestamp {
+    let rules = view.parameters();
+    created.plus(rules.longest_lifetime).plus(rules.grace)
+}
+
 /// When the epoch of this trust's newest view begins: by the words of members ([`write_starts`]), or after a loss by the approved change.
 ///
 /// # Errors

@@ -92,7 +92,12 @@ impl Epochs for EpochService {
                 done.send_replace(true);
                 true
             }
-            Part::Joining(joining, _) => joining.is_of(&change),
+            Part::Joining(joining, _) if joining.is_of(&change) => true,
+            Part::Joining(joining, done) => {
+                let takes = joining.take_other(&change).map_err(|error| not_now(&error))?;
+                done.send_if_modified(|done| takes && !std::mem::replace(done, true));
+                takes
+            }
         };
         Ok(Response::new(PrepareEpochResponse { runs }))
     }

@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 
 use super::Error;
 use crate::keys::secret_file::{destroy, read_secret, sync_names, write_secret};
+use crate::keys::{self, Passphrase, PassphraseError};
 
 /// More than what a member of the largest cluster keeps.
 const MAX_BYTES: u64 = 512 * 1024;
@@ -30,17 +31,41 @@ impl File {
     }
 
     pub fn get(&self) -> Result<Option<Kept>, Error> {
+        self.get_with(None)
+    }
+
+    /// The same where it may be encrypted with this passphrase.
+    pub fn get_with(&self, passphrase: Option<&Passphrase>) -> Result<Option<Kept>, Error> {
         if !self.0.exists() {
             return Ok(None);
         }
-        let bytes = read_secret(&self.0, MAX_BYTES)?;
+        let mut bytes = read_secret(&self.0, MAX_BYTES)?;
+        if let Some(passphrase) = passphrase.filter(|_| Passphrase::is_encrypted(&bytes)) {
+            bytes = passphrase.decrypt(&bytes).map_err(|source| self.unopened(source))?;
+        }
         Kept::parse(&bytes).map(Some).map_err(|source| Error::Kept { path: self.0.clone(), source })
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        read_secret(&self.0, MAX_BYTES).is_ok_and(|bytes| Passphrase::is_encrypted(&bytes))
     }
 
     /// Keeps this, synced, in the place of what was there, which stays if that fails.
     pub fn put(&self, kept: &Kept) -> Result<(), Error> {
-        let bytes: Zeroizing<Vec<u8>> = kept.to_bytes();
+        self.put_with(kept, None)
+    }
+
+    /// The same, encrypted if there is a passphrase.
+    pub fn put_with(&self, kept: &Kept, passphrase: Option<&Passphrase>) -> Result<(), Error> {
+        let mut bytes: Zeroizing<Vec<u8>> = kept.to_bytes();
+        if let Some(passphrase) = passphrase {
+            bytes = Zeroizing::new(passphrase.encrypt(&bytes).map_err(|source| self.unopened(source))?);
+        }
         Ok(write_secret(&self.0, &self.fresh(), &bytes)?)
+    }
+
+    fn unopened(&self, source: PassphraseError) -> keys::Error {
+        keys::Error::Passphrase { path: self.0.clone(), source }
     }
 
     pub fn erase(&self) -> Result<(), Error> {

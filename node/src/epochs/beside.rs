@@ -5,8 +5,9 @@
 //! 1. An operator asks for the next server's card ([`Beside::card`]): the same name, host and identity key, at another port. It is the same one until a change
 //!    takes it up.
 //! 2. Whoever shows an approved change with that card has the server made, in `epochs/N` of the data folder ([`Beside::prepare`]).
-//! 3. It runs as a process of its own, which ends with this one, and is started again if it fails ([`Beside::run`]). It is a server like any other, with its own
-//!    configuration there, and runs the one after it.
+//! 3. It runs as a process of its own, which ends with this one, and is started again if it fails ([`Beside::run`]). It is a server like any other, and runs the one
+//!    after it. Its configuration follows this server's at each start.
+//! 4. Once this server has retired, the next one listens at its address as well.
 //!
 //! # Guarantees
 //!
@@ -14,7 +15,7 @@
 //! - Once the next epoch has begun, its server stays as it is ([`Error::Begun`]).
 
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,12 +36,20 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
+use super::known::{self, Files};
 use crate::config::{Config, ENVIRONMENT, Joins};
 use crate::host::halt::halted;
 use crate::keys::public_file;
 
 /// Ports are chosen among those that end like this server's and differ in the last digit but one: of several servers on one machine each has its own.
 const STEP: u16 = 10;
+/// Of so many retired servers a member keeps the address beside that of its first one. The other ports are for epochs that run.
+const FORMER: usize = 5;
+/// Where the next server is, in the data folder and in its own.
+const FOLDER: &str = "epochs";
+const CONFIG: &str = "fairpostd.toml";
+const DERIVED: &str =
+    "# Made at each start from the configuration of the server before this one: edit the member's first one.";
 /// How long to wait before a server that failed is started again.
 const AGAIN: Duration = Duration::from_secs(5);
 /// How long it may take to end.
@@ -57,17 +66,25 @@ pub fn describe() {
     counter!("fairpost_next_server_ends_total").absolute(0);
 }
 
+/// The configuration of the server that the one with this data folder runs beside itself, if there is one.
+pub fn next_config(data: &Path) -> Option<PathBuf> {
+    let folders = fs::read_dir(data.join(FOLDER)).ok()?.flatten();
+    folders.map(|folder| folder.path().join(CONFIG)).find(|config| config.exists())
+}
+
 /// Why there is no next server.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "no port is free for the next server: tried those from {first} to {last}; stop servers of old epochs"
+        "no port is free for the next server: tried those from {first} to {last}; retire the servers of old epochs"
     )]
     NoPort { first: u16, last: u16 },
     #[error("this server is not a member of its own epoch")]
     NoMember,
     #[error(transparent)]
     Change(#[from] change::Error),
+    #[error(transparent)]
+    Files(#[from] known::Error),
     #[error("epoch {epoch} has begun here, by another change")]
     Begun { epoch: u32 },
     #[error("{path}: {source}")]
@@ -93,7 +110,7 @@ impl Beside {
     /// Beside the member with this configuration and identity.
     pub fn new(config: &Config, trust: Arc<Trust>, identity: Arc<SigningKey>) -> Self {
         let next = trust.view().epoch().saturating_add(1);
-        let folder = config.data.join("epochs").join(next.to_string());
+        let folder = config.data.join(FOLDER).join(next.to_string());
         let config = config.clone();
         let (writing, changed) = (Mutex::default(), Notify::new());
         Self(Arc::new(Inner { config, trust, identity, folder, writing, changed }))
@@ -128,9 +145,8 @@ impl Beside {
     pub fn card(&self) -> Result<Vec<u8>, Error> {
         let _writing = self.0.writing.lock();
         if let Some((card, member)) = self.offered()? {
-            let port = member.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-            let is_free = port.is_some_and(|port| self.is_free(port));
-            if is_free || self.path("fairpostd.toml").exists() {
+            let is_free = port(&member).is_some_and(|port| self.is_free(port));
+            if is_free || self.path(CONFIG).exists() {
                 return Ok(card);
             }
         }
@@ -165,7 +181,7 @@ impl Beside {
 
     /// This port of this server, as far from there as the next server's port is from this one's.
     fn moved(&self, own: u16, port: u16) -> u16 {
-        let address = self.member().ok().and_then(|member| member.address.rsplit_once(':')?.1.parse().ok());
+        let address = self.member().ok().and_then(self::port);
         own.wrapping_add(port).wrapping_sub(address.unwrap_or(own))
     }
 
@@ -206,36 +222,60 @@ impl Beside {
         if self.is_of(change.digest())? {
             return Ok(true);
         }
-        if self.path("cluster.trust").exists() {
+        let next = Files::new(&self.0.config.data).next()?;
+        if self.path("cluster.trust").exists() || next.is_some_and(|next| !change.leads_to(&next.trust)) {
             return Err(Error::Begun { epoch: change.epoch() });
         }
-        let port =
-            offered.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or_default();
-        let config = Config {
-            listen: self.listen(port),
-            metrics_listen: self.metrics(port),
-            data: self.path("data"),
-            share: self.path("share.toml"),
-            trust: self.path("cluster.trust"),
-            retired: false,
-            joins: Some(Joins {
-                change: self.path("cluster.change"),
-                trust: self.path("before.trust"),
-                share: Some(self.0.config.share.clone()),
-            }),
-            ..self.0.config.clone()
-        };
-        let config = config.to_toml().map_err(|error| Error::Damaged {
-            path: self.path("fairpostd.toml"),
-            problem: error.to_string(),
-        })?;
+        let config = self.configuration(&offered)?;
         self.write("before.trust", &armor::encode(armor::TRUST, &self.0.trust.to_bytes()))?;
         self.write("cluster.change", &armor::encode(armor::CHANGE, &approved.to_bytes()))?;
         // Last: with it the server is there.
-        self.write("fairpostd.toml", &config)?;
+        self.write(CONFIG, &config)?;
         info!(epoch = change.epoch(), address = offered.address, "the server of the next epoch is made");
         self.0.changed.notify_one();
         Ok(true)
+    }
+
+    /// The configuration of the server with this card: this one's, at other ports and in its own folder.
+    fn configuration(&self, offered: &view::Member) -> Result<String, Error> {
+        let own = &self.0.config;
+        let port = port(offered).unwrap_or_default();
+        // They are read from another folder.
+        let absolute = |path: &PathBuf| {
+            std::path::absolute(path).map_err(|source| Error::Io { path: path.clone(), source })
+        };
+        let config = Config {
+            listen: self.listen(port),
+            former_listen: if Files::new(&own.data).is_retired() { inherited(own) } else { Vec::new() },
+            metrics_listen: self.metrics(port),
+            data: "data".into(),
+            share: "share.toml".into(),
+            trust: "cluster.trust".into(),
+            proposal: absolute(&own.proposal)?,
+            identity: absolute(&own.identity)?,
+            tls: absolute(&own.tls)?,
+            passphrase: own.passphrase.as_ref().map(absolute).transpose()?,
+            joins: Some(Joins {
+                change: "cluster.change".into(),
+                trust: "before.trust".into(),
+                share: Some(absolute(&own.share)?),
+            }),
+            ..own.clone()
+        };
+        let damaged =
+            |error: toml::ser::Error| Error::Damaged { path: self.path(CONFIG), problem: error.to_string() };
+        Ok(format!("{DERIVED}\n{}", config.to_toml().map_err(damaged)?))
+    }
+
+    /// Has the next server's configuration follow this one's, which is the one that its owner edits.
+    fn reconfigure(&self) -> Result<(), Error> {
+        let _writing = self.0.writing.lock();
+        let (Ok(before), Some((_, offered))) = (fs::read_to_string(self.path(CONFIG)), self.offered()?)
+        else {
+            return Ok(());
+        };
+        let now = self.configuration(&offered)?;
+        if now == before { Ok(()) } else { self.write(CONFIG, &now) }
     }
 
     /// Takes the server of this change away again, if it has not begun. What it must not forget stays.
@@ -246,7 +286,7 @@ impl Beside {
     pub fn cancel(&self, change: Digest) -> Result<(), Error> {
         let _writing = self.0.writing.lock();
         if self.is_of(change)? && !self.path("cluster.trust").exists() {
-            for name in ["fairpostd.toml", "cluster.change"] {
+            for name in [CONFIG, "cluster.change"] {
                 let path = self.path(name);
                 fs::remove_file(&path).map_err(|source| Error::Io { path, source })?;
             }
@@ -258,7 +298,10 @@ impl Beside {
     /// Runs the server as soon as there is one, until `stop`.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let Ok(mut hangup) = signal(SignalKind::hangup()) else { return };
-        let config = self.path("fairpostd.toml");
+        if let Err(error) = self.reconfigure() {
+            warn!(%error, "the server of the next epoch keeps the configuration that it had");
+        }
+        let config = self.path(CONFIG);
         let mut running: Option<Running> = None;
         loop {
             if running.is_none() && config.exists() {
@@ -295,7 +338,7 @@ impl Beside {
     fn start(&self) -> io::Result<Running> {
         // The file of the program may have been replaced since: the two are of one version.
         let mut command = Command::new("/proc/self/exe");
-        command.args(["run", ENDS_WITH_INPUT, "--config"]).arg(self.path("fairpostd.toml"));
+        command.args(["run", ENDS_WITH_INPUT, "--config"]).arg(self.path(CONFIG));
         // Its configuration has all that this server's environment says, but for where it is.
         let own = |name: &str| name.starts_with(ENVIRONMENT) && !name.starts_with("FAIRPOSTD_LOG");
         for (name, _) in std::env::vars_os() {
@@ -311,6 +354,18 @@ impl Beside {
         let lifeline = child.stdin.take();
         Ok(Running { child, lifeline })
     }
+}
+
+fn port(member: &view::Member) -> Option<u16> {
+    member.address.rsplit_once(':')?.1.parse().ok()
+}
+
+/// The addresses that a retired server leaves to the next one: the member's first, which the oldest trust files name, and the latest.
+fn inherited(retired: &Config) -> Vec<SocketAddr> {
+    let mut addresses = retired.former_listen.clone();
+    addresses.push(retired.listen);
+    addresses.drain(1..addresses.len().saturating_sub(FORMER).max(1));
+    addresses
 }
 
 /// The process, and its input, with whose end it ends.
@@ -347,6 +402,18 @@ mod tests {
     use crate::testing::World;
 
     #[test]
+    fn the_first_and_latest_addresses_are_inherited() {
+        let mut config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:0'").unwrap();
+        let mut after = |port| {
+            config.listen.set_port(port);
+            config.former_listen = inherited(&config);
+            config.former_listen.iter().map(SocketAddr::port).collect::<Vec<_>>()
+        };
+        assert_eq!((after(1), after(2)), (vec![1], vec![1, 2]));
+        assert_eq!((3..=9).map(after).last().unwrap(), [1, 5, 6, 7, 8, 9]);
+    }
+
+    #[test]
     fn a_change_brings_up_the_offered_server() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let path = folder.path().join("fairpostd.toml");
@@ -381,6 +448,14 @@ mod tests {
         let made = Config::load(&beside.path("fairpostd.toml")).unwrap();
         assert_eq!((made.name.as_str(), made.identity), ("n1", folder.path().join("identity.key")));
         assert_eq!(made.joins.unwrap().share, Some(folder.path().join("share.toml")));
+
+        // What the owner edits holds for it too, and relative paths lead to the same files.
+        let mut edited = Config { identity: "n1/identity.key".into(), ..Config::load(&path).unwrap() };
+        edited.limits.batch = 7;
+        Beside::new(&edited, Arc::clone(&trust), Arc::clone(&beside.0.identity)).reconfigure().unwrap();
+        let made = Config::load(&next_config(&edited.data).unwrap()).unwrap();
+        let identity = std::env::current_dir().unwrap().join("n1/identity.key");
+        assert_eq!((made.limits.batch, made.identity, made.data), (7, identity, beside.path("data")));
 
         // Once its epoch has begun, no other change takes its place.
         fs::write(beside.path("cluster.trust"), "").unwrap();

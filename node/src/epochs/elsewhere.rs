@@ -1,7 +1,7 @@
 //! The servers of the epochs beside this one: they answer for their exchanges.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -9,6 +9,7 @@ use fairpost_api::limits;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{Outcome, PartyRequest};
+use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -23,9 +24,12 @@ use crate::members::error;
 const PASSED_ON: &str = "fairpost-passed-on";
 /// How often that may be: a request that goes round between servers that are wrong comes to an end.
 const MOST: u8 = 16;
+/// Says for which epoch's server a request is passed on: that of a later one may have the address by now.
+const FOR_EPOCH: &str = "fairpost-for-epoch";
 
 /// All servers of an epoch.
 pub struct Servers {
+    epoch: u32,
     clients: Vec<ExchangeClient<Channel>>,
     /// For watches alone: each keeps a stream for minutes, and a connection has only so many.
     watches: Vec<ExchangeClient<Channel>>,
@@ -45,7 +49,12 @@ impl Servers {
             Ok(client.max_decoding_message_size(limits::PARTY_REQUEST))
         };
         let clients = || view.members().iter().map(client).collect::<Result<_, members::Error>>();
-        Ok(Self { clients: clients()?, watches: clients()?, first: AtomicUsize::default() })
+        Ok(Self {
+            epoch: view.epoch(),
+            clients: clients()?,
+            watches: clients()?,
+            first: AtomicUsize::default(),
+        })
     }
 
     /// Has one of them answer a request that was passed on so often, the next one if one can't.
@@ -69,6 +78,7 @@ impl Servers {
         for client in clients.iter().cycle().skip(first % all.max(1)).take(all) {
             let mut asked = Request::new(request.clone());
             asked.metadata_mut().insert(PASSED_ON, passed_on.to_string().parse().map_err(error::internal)?);
+            asked.metadata_mut().insert(FOR_EPOCH, self.epoch.into());
             asked.set_timeout(limit);
             match call(client.clone(), asked).await {
                 Err(status) if matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) => {
@@ -131,14 +141,17 @@ impl Way {
 }
 
 /// Who answers for exchanges of other epochs. Clones are the same.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Elsewhere(Arc<Neighbours>);
 
 #[derive(Default)]
 struct Neighbours {
+    /// This server's own.
+    epoch: u32,
     before: ArcSwapOption<Servers>,
     next: ArcSwapOption<Servers>,
     is_over: AtomicBool,
+    before_until: OnceLock<Timestamp>,
 }
 
 /// Nobody decides the exchange any more.
@@ -149,6 +162,11 @@ fn over() -> Status {
 }
 
 impl Elsewhere {
+    /// For a server of this epoch.
+    pub fn new(epoch: u32) -> Self {
+        Self(Arc::new(Neighbours { epoch, ..Neighbours::default() }))
+    }
+
     pub fn before(&self, servers: Servers) {
         self.0.before.store(Some(Arc::new(servers)));
     }
@@ -156,6 +174,16 @@ impl Elsewhere {
     /// The servers before are lost, or all that they have decided is known here.
     pub fn before_is_over(&self) {
         self.0.is_over.store(true, Ordering::Relaxed);
+    }
+
+    /// The servers before are still needed, and their last deadline is then.
+    pub fn before_lasts(&self, until: Timestamp) {
+        let _ = self.0.before_until.set(until);
+    }
+
+    /// The last deadline of the epoch before, as long as this server relies on that epoch's servers.
+    pub fn before_until(&self) -> Option<Timestamp> {
+        self.0.before_until.get().copied()
     }
 
     pub fn next(&self, servers: Servers) {
@@ -168,6 +196,10 @@ impl Elsewhere {
     ///
     /// If its epoch is not known here, or it was passed on too often.
     pub fn of(&self, tenure: &Tenure, request: &Request<PartyRequest>) -> Result<Option<Way>, Status> {
+        // Else a request would go round among the servers that have taken over their predecessors' addresses.
+        if number::<u32>(request, FOR_EPOCH).is_some_and(|meant| meant != self.0.epoch) {
+            return Err(error::unavailable("the server of the epoch that decides this exchange has retired"));
+        }
         let owner = tenure.owner_of(&request.get_ref().nro);
         let is_over = owner == Owner::Before && self.0.is_over.load(Ordering::Relaxed);
         let servers = match owner {
@@ -175,8 +207,7 @@ impl Elsewhere {
             Owner::Before => self.0.before.load_full(),
             Owner::Next => self.0.next.load_full(),
         };
-        let before = request.metadata().get(PASSED_ON).and_then(|count| count.to_str().ok()?.parse().ok());
-        let passed_on = before.unwrap_or(0_u8).saturating_add(1);
+        let passed_on = number(request, PASSED_ON).unwrap_or(0_u8).saturating_add(1);
         if passed_on > MOST {
             return Err(error::unavailable("each epoch's servers take another one for that of the exchange"));
         }
@@ -186,4 +217,8 @@ impl Elsewhere {
             None => Err(error::unavailable("the epoch that decides this exchange has not begun here yet")),
         }
     }
+}
+
+fn number<N: std::str::FromStr>(request: &Request<PartyRequest>, header: &str) -> Option<N> {
+    request.metadata().get(header)?.to_str().ok()?.parse().ok()
 }

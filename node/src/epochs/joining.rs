@@ -21,6 +21,7 @@ use rand::rngs::OsRng;
 use tracing::{info, warn};
 
 use super::known::{self, Begun, Files};
+use super::resharings;
 use crate::ceremony::{self, kept};
 use crate::config::{Config, Joins};
 use crate::keys::secret_file::destroy;
@@ -51,6 +52,8 @@ pub enum Error {
         "this server is not a member of its epoch yet, and its change is after no loss: the members before it sign the next view"
     )]
     NoLoss,
+    #[error("its share of before is encrypted: open it with `fairpostctl share open`")]
+    Locked,
     #[error("this server has none of these new shares")]
     NotOfThese,
     #[error("the next epoch does not begin so: {0}")]
@@ -181,12 +184,8 @@ impl Joining {
         }
         std::fs::create_dir_all(&config.data)
             .map_err(|source| Error::Io { path: config.data.clone(), source })?;
-        let name = format!(
-            "resharing-{}",
-            hex::encode(change.change().digest().as_bytes().get(..8).unwrap_or_default())
-        );
-        let file = kept::File::new(config.data.join(name));
-        let kept = Mutex::new(file.get()?);
+        let file = resharings::of(&config.data, change.change().digest());
+        let kept = Mutex::new(if file.is_encrypted() { None } else { file.get()? });
         let config = config.clone();
         let passphrase = config.passphrase.as_deref().map(read_passphrase).transpose()?;
         let inner =
@@ -198,7 +197,7 @@ impl Joining {
         Ok(joining)
     }
 
-    /// Opens the share of before, if it is encrypted. The new one will be encrypted with the same passphrase.
+    /// Opens the share of before, if it is encrypted. The new one, and what is kept of the resharing, are encrypted with the same passphrase.
     ///
     /// # Errors
     ///
@@ -207,8 +206,16 @@ impl Joining {
         if let Some(share) = &self.0.share {
             share.unlock(Some(&passphrase))?;
         }
+        let mut kept = self.0.kept.lock();
+        *kept = self.0.file.get_with(Some(&passphrase))?;
         *self.0.passphrase.lock() = Some(passphrase);
         Ok(())
+    }
+
+    /// Whether nothing can go on until somebody gives the passphrase.
+    fn is_locked(&self) -> bool {
+        let is_locked = self.0.share.as_ref().is_some_and(|share| share.held() == Held::Locked);
+        self.0.passphrase.lock().is_none() && (is_locked || self.0.file.is_encrypted())
     }
 
     /// What opens the new share in its file, if anything does.
@@ -219,6 +226,20 @@ impl Joining {
     /// Whether this server joins by this change.
     pub fn is_of(&self, change: &ApprovedChange) -> bool {
         self.0.change.change().digest() == change.change().digest()
+    }
+
+    /// Has this server join by another change from its next start on, unless its owner has chosen one; whether it does.
+    ///
+    /// # Errors
+    ///
+    /// As [`take_change`].
+    pub fn take_other(&self, change: &ApprovedChange) -> Result<bool, Error> {
+        let Inner { config, identity, trust, .. } = &*self.0;
+        let is_chosen = config.joins.as_ref().is_some_and(|joins| joins.change.exists());
+        if !is_chosen {
+            take_change(config, identity, trust, change)?;
+        }
+        Ok(!is_chosen)
     }
 
     /// What this member has to add to the log of the resharing. What it must not forget is on disk before.
@@ -233,9 +254,8 @@ impl Joining {
         }
         let resharing: Resharing = transcript.replay(&self.0.trust)?;
         // Without its share this member would say that it has lost it.
-        if self.0.share.as_ref().is_some_and(|share| share.held() == Held::Locked) {
-            let lost = "its share of before is encrypted: open it with `fairpostctl share open`".into();
-            return Ok(Said { messages: Vec::new(), lost: Some(lost) });
+        if self.is_locked() {
+            return Ok(Said { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
         }
         let (mut kept, share) = (self.0.kept.lock(), self.0.share.as_ref().and_then(|share| share.share()));
         let turn = resharing.next(&self.0.identity, share.as_deref(), kept.as_ref(), &mut OsRng);
@@ -247,7 +267,7 @@ impl Joining {
         for action in actions {
             match action {
                 Action::Keep(new) => {
-                    self.0.file.put(&new)?;
+                    self.0.file.put_with(&new, self.0.passphrase.lock().as_ref())?;
                     *kept = Some(new);
                 }
                 Action::Erase => {
@@ -300,20 +320,31 @@ impl Joining {
             // All servers of the epoch before tell it, and the operator's command.
             return Ok(());
         }
+        if self.is_locked() {
+            return Err(Error::Locked);
+        }
         files.put_own(begun)?;
-        match kept.as_ref().and_then(|kept| kept.new_share(&begun.trust)) {
-            Some(share) => {
-                ShareFile::create(&config.share, view, &config.name, &share)?;
-                if let Some(passphrase) = &*self.0.passphrase.lock() {
-                    ShareFile::encrypt(&config.share, view, &config.name, passphrase)?;
-                }
+        let passphrase = self.0.passphrase.lock();
+        // Another change to the same members may have come between this one's shares and its view.
+        let mut share = kept.as_ref().and_then(|kept| kept.new_share(&begun.trust));
+        for file in resharings::all(&config.data)? {
+            if share.is_none() {
+                share = file.get_with(passphrase.as_ref())?.and_then(|kept| kept.new_share(&begun.trust));
             }
-            None => warn!("the resharing went on without this server: it has no share, and signs nothing"),
+        }
+        match (share, passphrase.as_ref()) {
+            (Some(share), Some(passphrase)) => {
+                ShareFile::create_encrypted(&config.share, view, &config.name, &share, passphrase)?;
+            }
+            (Some(share), None) => ShareFile::create(&config.share, view, &config.name, &share)?,
+            (None, _) => {
+                warn!("the resharing went on without this server: it has no share, and signs nothing")
+            }
         }
         let text = armor::encode(armor::TRUST, &begun.trust.to_bytes());
         public_file::write(&config.trust, text.as_bytes())
             .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
-        self.0.file.erase()?;
+        resharings::erase(&config.data)?;
         *kept = None;
         self.destroy_copied_share()?;
         info!(epoch = view.epoch(), from = %begun.from, "this server's epoch begins");

@@ -50,6 +50,11 @@ impl Begun {
         Ok(Self { trust, starts, from })
     }
 
+    /// When the last exchange of the epoch before can expire.
+    pub fn last_deadline_before(&self) -> Timestamp {
+        epoch::last_deadline(self.trust.view(), self.from)
+    }
+
     /// Whether the servers of the epoch before are lost.
     pub fn is_after_loss(&self) -> bool {
         epoch::is_after_loss(&self.starts)
@@ -74,6 +79,7 @@ pub struct Files {
     ends: PathBuf,
     next: PathBuf,
     begins: PathBuf,
+    retired: PathBuf,
 }
 
 impl Files {
@@ -86,6 +92,7 @@ impl Files {
             ends: file("epoch-ends"),
             next: file("epoch-next"),
             begins: file("epoch-begins"),
+            retired: file("epoch-retired"),
         }
     }
 
@@ -157,6 +164,17 @@ impl Files {
 
     pub fn put_own(&self, own: &Begun) -> Result<(), Error> {
         write(&self.begins, &own.trust.to_bytes(), &own.starts)
+    }
+
+    /// Whether this server has retired: later ones answer for its epoch.
+    pub fn is_retired(&self) -> bool {
+        self.retired.exists()
+    }
+
+    /// Keeps, synced, that this server has retired.
+    pub fn put_retired(&self) -> Result<(), Error> {
+        let path = self.retired.clone();
+        public_file::write(&path, b"").map_err(|source| Error::Io { path, source })
     }
 }
 

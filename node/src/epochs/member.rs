@@ -13,6 +13,7 @@ use fairpost_api::limits;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{BeginEpochRequest, EndEpochRequest, EndEpochResponse};
+use fairpost_proto::change::ApprovedChange;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 use futures::future::join_all;
@@ -23,7 +24,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tracing::{debug, info};
 
-use super::beside::Beside;
+use super::beside::{self, Beside};
 use super::elsewhere::{Elsewhere, Servers};
 use super::ending::{self, Ending, Given};
 use super::known::{self, Begun};
@@ -45,6 +46,8 @@ const RARELY: Duration = Duration::from_secs(60);
 pub enum Error {
     #[error(transparent)]
     Files(#[from] known::Error),
+    #[error(transparent)]
+    Beside(#[from] beside::Error),
     #[error(transparent)]
     Members(#[from] members::Error),
     #[error(transparent)]
@@ -176,8 +179,21 @@ impl Member {
         Ok(true)
     }
 
+    /// Has the next server be that of the change which this one has signed: another change may have been prepared since.
+    fn prepare_signed(&self) -> Result<(), Error> {
+        if let Some(asked) = self.ending.files.asked()? {
+            let change = ApprovedChange::parse(&asked.change).map_err(beside::Error::from)?;
+            self.beside.prepare(&change)?;
+        }
+        Ok(())
+    }
+
     /// Tells the other servers of this epoch and all of the next one, each until it has heard it.
     async fn tell(self: Arc<Self>, begun: Begun) {
+        let own = Arc::clone(&self);
+        if let Ok(Err(error)) = spawn_blocking(move || own.prepare_signed()).await {
+            debug!(%error, "the next server is not made for the change that this one has signed");
+        }
         let request = BeginEpochRequest { trust: begun.trust.to_bytes(), starts: begun.starts };
         let others = servers(self.ending.trust.view(), Some(self.index), &self.credentials);
         let next = servers(begun.trust.view(), None, &self.credentials);

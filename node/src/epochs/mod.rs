@@ -6,7 +6,8 @@
 //! ([`joining`]). Then `q` servers of this epoch sign the next view, and say when it begins ([`ending`]). From that time on the next epoch's servers
 //! decide what is created, and this one's what was created before, until the last deadline. An operator's command leads all this; once a server has signed, the
 //! servers bring it to its end themselves ([`member`]). Whoever is asked about an exchange of another epoch has one
-//! of its servers answer ([`elsewhere`]), or has the exchange itself, from a backup ([`archives`]): so clients need not know of epochs.
+//! of its servers answer ([`elsewhere`]), or has the exchange itself, from a backup ([`archives`]): so clients need not know of epochs. Then the old server retires:
+//! its share is destroyed, and the next one serves at its address.
 //!
 //! # Guarantees
 //!
@@ -20,4 +21,5 @@ pub mod ending;
 pub mod joining;
 pub mod known;
 pub mod member;
+pub mod resharings;
 pub mod words;

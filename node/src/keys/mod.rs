@@ -17,6 +17,7 @@ use fairpost_proto::threshold::{Commitment, KeyShare};
 
 pub use crate::messages::signer;
 pub use data_folder::expect_data;
+pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
 pub use secret_file::{read_passphrase, read_private, write_private};
 pub use share_copy::ShareCopy;

@@ -55,6 +55,11 @@ impl Passphrase {
         self.0.expose_secret()
     }
 
+    /// Whether this is what [`Self::encrypt`] gives.
+    pub(crate) fn is_encrypted(bytes: &[u8]) -> bool {
+        bytes.starts_with(b"age-encryption.org/")
+    }
+
     pub(crate) fn encrypt(&self, secret: &[u8]) -> Result<Vec<u8>, Error> {
         let mut recipient = scrypt::Recipient::new(self.0.clone());
         recipient.set_work_factor(WORK);

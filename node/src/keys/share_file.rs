@@ -136,6 +136,18 @@ impl ShareFile {
         Self::write_new(path, view, member, share, None)
     }
 
+    /// The same, encrypted from the first.
+    pub fn create_encrypted(
+        path: &Path,
+        view: &View,
+        member: &str,
+        share: &KeyShare,
+        passphrase: &Passphrase,
+    ) -> Result<(), Error> {
+        let content = Content::Encrypted(encrypted(path, share, passphrase)?);
+        write(path, &text(&Owner::new(view, member), &content, None))
+    }
+
     /// The same for a share that comes from a copy. It is to be dealt on in a resharing, and signs nothing: it is bound to a witness store that is gone.
     pub fn create_to_deal(path: &Path, view: &View, member: &str, share: &KeyShare) -> Result<(), Error> {
         let mut gone = [0; 16];
@@ -197,6 +209,13 @@ impl ShareFile {
     pub fn sweep(path: &Path) -> Result<(), Error> {
         let _lock = lock(path);
         sweep(path)
+    }
+
+    /// Overwrites and removes the file, and what crashes have left beside it.
+    pub fn destroy(path: &Path) -> Result<(), Error> {
+        Self::sweep(path)?;
+        let destroyed = super::secret_file::destroy(path).and_then(|()| super::secret_file::sync_names(path));
+        destroyed.map_err(|source| Error::Io { path: path.to_owned(), source })
     }
 }
 

@@ -7,10 +7,10 @@ use arc_swap::ArcSwap;
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_proto::ids::Span;
 use fairpost_proto::quorum::Quorum;
-use tokio::net::TcpListener;
 use tonic::transport::Server;
 
 use super::Error;
+use super::listeners::Listeners;
 use crate::config::{Config, Limits};
 use crate::consensus;
 use crate::members::auth::Gate;
@@ -26,14 +26,21 @@ const RESETS: usize = 256;
 
 /// Connections with TLS. Whom the gate knows has places apart.
 pub(super) fn incoming(
-    listener: TcpListener,
+    listeners: impl Into<Listeners>,
     credentials: &Credentials,
     limits: &Limits,
     gate: &Gate,
 ) -> Result<Incoming, Error> {
     let tls = server_config(credentials).map_err(|error| Error::Tls(error.to_string()))?;
     let (tls, gate) = (Arc::new(ArcSwap::new(tls)), gate.clone());
-    Ok(Incoming::knowing(listener, tls, incoming_options(limits), Arc::new(move |peer| gate.knows(peer))))
+    let Listeners { own, former } = listeners.into();
+    Ok(Incoming::with_former(
+        own,
+        former,
+        tls,
+        incoming_options(limits),
+        Arc::new(move |peer| gate.knows(peer)),
+    ))
 }
 
 /// A server for whatever services, with bounds on what one connection may ask of it.

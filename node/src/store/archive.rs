@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! The database `archive` in the data folder has each exchange as its last round with a token has it, with the certificate and the token, and of each
-//! epoch how many leaves of its log were taken over. It is written by `fairpostctl backup restore` while the server is off, and is not there before. What is
+//! epoch how many leaves of its log were taken over. It is written by `fairpostctl backup restore` and `node retire` while the server is off, and is not there before. What is
 //! in it was verified then, and whoever is given it verifies it anew.
 
 use std::path::{Path, PathBuf};
@@ -100,6 +100,21 @@ impl Archive {
         self.write(&ops, Durability::Buffered)
     }
 
+    /// Takes in all that another archive has, synced.
+    ///
+    /// # Errors
+    ///
+    /// If a disk fails.
+    pub fn take_over(&self, other: &Self) -> Result<(), Error> {
+        other.each(|archived| self.put(&archived))?;
+        let mut ops = Ops::new();
+        for covered in other.0.range(EPOCHS, &[], None, Order::Ascending)? {
+            let (epoch, size) = covered?;
+            ops.put(EPOCHS, epoch.into_vec(), size.into_vec());
+        }
+        self.write(&ops, Durability::Synced)
+    }
+
     /// All that this epoch's log has up to this size is there.
     ///
     /// # Errors
@@ -127,28 +142,35 @@ impl Archive {
     ///
     /// If the disk fails.
     pub fn drop_due(&self, now: Timestamp, retention: impl Fn(u32) -> Option<Span>) -> Result<usize, Error> {
-        let (mut dropped, mut next) = (0, Some(Vec::new()));
-        while let Some(from) = next {
-            let (mut ops, mut proofs) = (Ops::new(), self.0.range(PROOFS, &from, None, Order::Ascending)?);
-            for proof in proofs.by_ref().take(STEP) {
-                let id = ExchangeId::from_slice(&proof?.0);
-                let Some(Archived { epoch, exchange, .. }) =
-                    id.map(|id| self.get(&id)).transpose()?.flatten()
-                else {
-                    continue;
-                };
+        let mut dropped = 0;
+        self.each(|archived| {
+            let mut ops = Ops::new();
+            for Archived { epoch, exchange, .. } in archived {
                 let is_due = retention(epoch).is_some_and(|kept| exchange.leaf.time.plus(kept) <= now);
                 if is_due && exchange.dropped.is_none() {
                     put_record(&mut ops, &self.0, EXCHANGES, &exchange.drop_bytes(now))?;
                     dropped += 1;
                 }
             }
-            next = proofs.next().transpose()?.map(|(key, _)| key.into_vec());
-            if !ops.is_empty() {
-                self.write(&ops, Durability::Buffered)?;
-            }
-        }
+            if ops.is_empty() { Ok(()) } else { self.write(&ops, Durability::Buffered) }
+        })?;
         Ok(dropped)
+    }
+
+    /// Gives all exchanges to `take`, some at a time.
+    fn each(&self, mut take: impl FnMut(Vec<Archived>) -> Result<(), Error>) -> Result<(), Error> {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let (mut archived, mut proofs) =
+                (Vec::new(), self.0.range(PROOFS, &from, None, Order::Ascending)?);
+            for proof in proofs.by_ref().take(STEP) {
+                let id = ExchangeId::from_slice(&proof?.0);
+                archived.extend(id.map(|id| self.get(&id)).transpose()?.flatten());
+            }
+            next = proofs.next().transpose()?.map(|(key, _)| key.into_vec());
+            take(archived)?;
+        }
+        Ok(())
     }
 
     fn write(&self, ops: &Ops, durability: Durability) -> Result<(), Error> {

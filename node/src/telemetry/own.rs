@@ -23,6 +23,8 @@ pub struct Own {
     pub started: Instant,
     pub tls: TlsFile,
     pub data: PathBuf,
+    /// The last deadline of the epoch before, as long as this node relies on that epoch's servers.
+    pub epoch_before_until: Option<Timestamp>,
     /// Of which alarms operators know.
     pub acknowledgements: Acknowledgements,
 }
@@ -76,6 +78,7 @@ impl Own {
             level: state.level(&self.contact.view).get().into(),
             newest_level: Level::NEWEST.get().into(),
             era: raft.era,
+            epoch_before_until_millis: self.epoch_before_until.map(Timestamp::millis),
             next_epoch: self
                 .contact
                 .ledger

@@ -77,6 +77,8 @@ impl Service {
     fn begin(&self) {
         let (Contact { view, witness, consensus, .. }, own) = (&self.own.contact, self.index);
         gauge!("fairpost_view_epoch").set(view.epoch() as f64);
+        let until = self.own.epoch_before_until.map_or(0, |until| until.seconds());
+        gauge!("fairpost_epoch_before_until_timestamp_seconds").set(until as f64);
         gauge!("fairpost_members").set(view.quorum().n() as f64);
         gauge!("fairpost_quorum").set(view.quorum().q() as f64);
         witness.expect(names(view).map(|(_, name)| name));
@@ -166,6 +168,10 @@ pub fn describe() {
     describe_gauge!(
         "fairpost_epoch_half_ended",
         "1 if this node has signed the next epoch's view, and too few others have."
+    );
+    describe_gauge!(
+        "fairpost_epoch_before_until_timestamp_seconds",
+        "Last deadline of the epoch before this node's, in seconds since 1970; 0 if there is none, or it is retired here."
     );
     describe_gauge!("fairpost_members", "Members in the view.");
     describe_gauge!("fairpost_quorum", "How many members' votes and shares a verdict takes.");

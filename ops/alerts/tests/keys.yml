@@ -243,6 +243,23 @@ tests:
               description: "Some servers have signed that their epoch ends, and too few others have. What is sealed after that is not decided."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochhalfended"
               summary: "A change of fairpost hangs"
+  # The last deadline of the epoch before passes, and only n2 has retired it.
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_epoch_before_until_timestamp_seconds{job="fairpost", instance="n1"}', values: '240x40'}
+      - {series: 'fairpost_epoch_before_until_timestamp_seconds{job="fairpost", instance="n2"}', values: '0x40'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: FairpostEpochNotRetired
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: FairpostEpochNotRetired
+        exp_alerts:
+          - exp_labels: {job: fairpost, instance: n1, severity: warning}
+            exp_annotations:
+              description: "The last deadline of the epoch before is over. Each share of that epoch that is left is a part of the cluster's key."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochnotretired"
+              summary: "n1 of fairpost has not retired the epoch before"
   # The server of the next epoch ends again and again.
   - interval: 15s
     input_series:

@@ -11,7 +11,7 @@
 //!
 //! # Guarantees
 //!
-//! - What a part does not have to its end, or is of another log, is no part of it ([`verify`](verify()); test `a_bad_backup_is_named_and_not_restored`).
+//! - What a part does not have to its end, or is of another log, is no part of it ([`verify`](verify()); test `a_backup_grows_by_what_is_new`).
 //! - A save that breaks off leaves what was there, and goes on from there next time ([`save`](save())).
 
 mod parts;
@@ -31,6 +31,7 @@ use crate::{evidence, settings};
 
 pub use parts::{Part, parts};
 pub use restore::{Restored, restore};
+pub(crate) use restore::{Usable, take_folder};
 pub use save::{Saved, save};
 pub use show::{listed, table};
 pub use verify::{Epoch, Report, Verified, verify};
@@ -101,6 +102,12 @@ pub enum Error {
     /// The server's data can't be written.
     #[error("{0}; a server that runs has to be stopped first")]
     Store(#[from] store::Error),
+    /// Root would write files that the server can't open.
+    #[error("{path} is not root's: run this as the server's user, with `runuser -u fairpost --` in front")]
+    OtherUser {
+        /// The server's data folder.
+        path: PathBuf,
+    },
     /// The server's files do not say which epoch it is in.
     #[error("{0}")]
     Server(String),

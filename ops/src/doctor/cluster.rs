@@ -30,7 +30,7 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check>
         Check::bad(level, "alarm", "", alarm.text.clone(), format!("see {}", alarm.page))
     }));
     checks.extend(anchors.iter().map(|anchor| {
-        let renew = "from its end on nobody's certificate of this authority is believed; a new authority comes with a new view";
+        let renew = "from its end on nobody's certificate of this authority is believed; `fairpostctl authority add` brings the next one";
         certificate("authority", anchor.subject(), anchor.not_after(), now, renew)
     }));
     checks

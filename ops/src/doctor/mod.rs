@@ -24,8 +24,8 @@ use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
 use crate::cluster::Cluster;
-use crate::status::{Report as Status, probe};
-use crate::table;
+use crate::status::{Report as Status, probe_epochs};
+use crate::{lineage, settings, table};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -144,8 +144,21 @@ pub struct Subject {
 /// Looks at all of it.
 pub async fn run(subject: &Subject, now: Timestamp) -> Report {
     let mut checks = Vec::new();
-    let mut own = None;
+    let mut own: Option<Cluster> = None;
+    let mut servers = Vec::new();
     for path in &subject.configs {
+        match lineage::running(path) {
+            Ok(running) => servers.extend(running),
+            Err(retired) => checks.push(Check::bad(
+                Level::Note,
+                "configuration",
+                "",
+                retired.to_string(),
+                "stop its unit",
+            )),
+        }
+    }
+    for path in &servers {
         let config = match Config::load_from_outside(path) {
             Ok(config) => config,
             Err(error) => {
@@ -163,11 +176,13 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
         };
         checks.extend(files::look(path, &config, now));
         checks.extend(machine::look(&config, subject.patience).await);
-        if subject.cluster.is_none() && own.is_none() {
-            // A member may ask the others as well.
-            own = Cluster::open(&config.trust, &config.identity, subject.patience).ok();
-            if let (Some(own), Ok(trust)) = (&mut own, crate::settings::own_trust(&config)) {
-                own.trust = trust;
+        // A member may ask the others as well: by its newest server, from which all earlier ones are found.
+        if subject.cluster.is_none()
+            && let Ok(mut cluster) = Cluster::open(&config.trust, &config.identity, subject.patience)
+        {
+            cluster.trust = settings::own_trust(&config).unwrap_or(cluster.trust);
+            if own.as_ref().is_none_or(|own| own.view().epoch() < cluster.view().epoch()) {
+                own = Some(cluster);
             }
         }
     }
@@ -175,9 +190,9 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
         checks.extend(machine::time_service());
     }
     match subject.cluster.as_ref().or(own.as_ref()) {
-        Some(cluster) => match probe(cluster).await {
-            Ok(probes) => {
-                let status = Status::new(cluster.view(), &probes, now);
+        Some(cluster) => match probe_epochs(cluster).await {
+            Ok((newest, earlier)) => {
+                let status = Status::with_earlier(&newest, &earlier, now);
                 checks.extend(cluster::look(&cluster.trust, &status, now));
             }
             Err(stranger) => checks.push(Check::bad(

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::member;
 use fairpost_ops::share::{Door, Error, Here};
+use fairpost_ops::{lineage, member};
 
 use super::{AGAIN, ERROR, Failure, Files};
 
@@ -34,7 +34,7 @@ impl OneNode {
     /// The node, wherever it is: on its own machine its identity key is enough.
     pub(crate) fn door(&self) -> anyhow::Result<Door> {
         match &self.config {
-            Some(config) => Ok(Here::open(config, self.patience())?.door),
+            Some(config) => Ok(Here::open(&lineage::newest(config)?, self.patience())?.door),
             None => self.far(),
         }
     }

@@ -9,5 +9,5 @@ mod show;
 
 pub use fairpost_node::telemetry::assess::{Answer, Members, Node, Probe, Report, Share, State};
 pub(crate) use fairpost_node::telemetry::assess::{ailment, authority, explain};
-pub use probe::{probe, report};
+pub use probe::{probe, probe_epochs, report, survey};
 pub use show::{line, table};

@@ -1,6 +1,6 @@
 //! A report for people.
 
-use fairpost_node::telemetry::assess::{Alarm, Node, Report};
+use fairpost_node::telemetry::assess::{Alarm, EarlierEpoch, Node, Report};
 
 use crate::table;
 
@@ -44,6 +44,21 @@ pub fn table(report: &Report) -> String {
             "next     what is sealed after {from} is decided by the servers of epoch {}: fairpostctl change fetch\n",
             report.epoch.saturating_add(1)
         ));
+    }
+    for EarlierEpoch { epoch, until, quorum } in &report.earlier_epochs {
+        let how = quorum.map_or_else(
+            || "its servers don't know this operator".into(),
+            |quorum| {
+                format!(
+                    "{} of {} needed, {} usable; {}",
+                    quorum.quorum,
+                    quorum.members,
+                    quorum.usable,
+                    quorum.margin_in_words()
+                )
+            },
+        );
+        text.push_str(&format!("earlier  epoch {epoch} decides its mails until {until}: {how}\n"));
     }
     for Alarm { text: alarm, acknowledged_until, .. } in &report.alarm_details {
         let known = acknowledged_until.as_deref().map(|until| format!(" (acknowledged until {until})"));
@@ -115,6 +130,7 @@ mod tests {
             name: Some("post".into()),
             epoch: 0,
             next_epoch_from: None,
+            earlier_epochs: vec![],
             state,
             quorum: Members { members, faults, quorum, majority, usable, running: usable, margin },
             leader: Some("n2".into()),

@@ -60,7 +60,7 @@ impl Verb for Alarm {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::List { cluster, output } => {
-                let report = block_on(status::report(&cluster.glance()?))??;
+                let report = block_on(status::survey(&cluster.glance()?))??;
                 let list = List::new(&report);
                 output.show(&list, List::table)?;
                 Ok(match report.state {
@@ -70,7 +70,7 @@ impl Verb for Alarm {
                 })
             }
             Self::Acknowledge { cluster, member, alarm, days, comment, undo } => {
-                let report = block_on(status::report(&cluster.glance()?))??;
+                let report = block_on(status::survey(&cluster.glance()?))??;
                 let cluster = cluster.open()?;
                 let wanted = match Wanted::new(cluster.view(), &report, member.as_deref(), &alarm, undo) {
                     Err(error @ alarm::Error::Nothing { .. }) => return Err(error.into()),

@@ -1,10 +1,12 @@
 //! `fairpostctl backup`: the cluster's evidence, saved while it runs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_ops::{backup, settings};
+use fairpost_ops::backup::{self, Restored, Saved};
+use fairpost_ops::cluster::{Cluster, latest_trust};
+use fairpost_ops::{settings, status};
 
 use crate::Verb;
 use crate::shared::{Bar, Failure, INVALID, Output, WhichCluster, block_on, print};
@@ -25,7 +27,7 @@ pub(crate) enum Backup {
         /// The server to save from [default: the first that answers].
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
-        /// The epoch to save, by its servers [default: the newest].
+        /// The epoch to save, by its servers [default: the newest, and all before it that have not retired].
         #[arg(long, value_name = "NUMBER")]
         epoch: Option<u32>,
         /// The backup's folder.
@@ -49,7 +51,7 @@ pub(crate) enum Backup {
         /// The backup's folder.
         folder: PathBuf,
     },
-    /// Have a server answer for what earlier epochs decided, so that their servers need not run any more.
+    /// Have a server answer for what earlier epochs decided, whose servers are lost. For servers that still run there is `fairpostctl node retire`.
     #[command(
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1-2/fairpostd.toml /backup/post\n\n\
         Run it on the server's machine, as the server's user, while the server is off. The backup is verified first.\n\n\
@@ -71,28 +73,26 @@ impl Verb for Backup {
         match self {
             Self::Save { cluster, node, epoch, folder } => {
                 let mut cluster = cluster.open()?;
-                if let Some(epoch) = epoch {
-                    let before = cluster.trust.at(epoch);
-                    cluster.trust =
-                        before.ok_or_else(|| Failure::usage(format!("there is no epoch {epoch} yet")))?;
+                // A nightly job outlives its trust file.
+                cluster.trust = block_on(latest_trust(cluster.trust))??;
+                let epochs = if let Some(epoch) = epoch {
+                    vec![epoch]
+                } else {
+                    let (newest, earlier) = block_on(status::probe_epochs(&cluster))??;
+                    std::iter::once(&newest).chain(&earlier).map(|probed| probed.view.epoch()).collect()
+                };
+                let mut done = Ok(());
+                for (place, epoch) in epochs.into_iter().enumerate() {
+                    let cluster = cluster
+                        .at(epoch)
+                        .ok_or_else(|| Failure::usage(format!("there is no epoch {epoch} yet")))?;
+                    // Earlier epochs may have had other members.
+                    let node = node
+                        .clone()
+                        .filter(|node| place == 0 || cluster.view().member_by_name(node).is_some());
+                    done = done.and(save(&cluster, &folder, node, &bar));
                 }
-                let saved = block_on(Box::pin(backup::save(&cluster, &folder, node, &draw)))?;
-                bar.clear();
-                let saved = saved.map_err(|error| match &error {
-                    backup::Error::Export(export) => Failure::new(export.exit_code(), error).into(),
-                    _ => anyhow::Error::from(error),
-                })?;
-                let (epoch, size) = (cluster.view().epoch(), saved.size);
-                print(&match saved.part {
-                    None => format!("nothing is new: all {size} leaves of epoch {epoch} are there\n"),
-                    Some(part) => format!(
-                        "{}: {} new leaves of epoch {epoch} from {}, {size} in all; {} bytes\n",
-                        part.display(),
-                        saved.new,
-                        saved.node,
-                        saved.bytes
-                    ),
-                })?;
+                done?;
             }
             Self::Inspect { folder } => print(&backup::listed(&backup::parts(&folder)?))?,
             Self::Verify { cluster, output, folder } => {
@@ -107,17 +107,44 @@ impl Verb for Backup {
             Self::Restore { config, folder } => {
                 let restored = backup::restore(&folder, &config, &draw);
                 bar.clear();
-                let restored = restored?;
-                let open = match restored.open {
-                    0 => String::new(),
-                    open => format!("; {open} had no token when they were saved, and stay undecided"),
-                };
-                print(&format!(
-                    "the server answers for {} exchanges of earlier epochs once it is started{open}\n",
-                    restored.exchanges
-                ))?;
+                print(&answers_for(&restored?))?;
             }
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn save(cluster: &Cluster, folder: &Path, node: Option<String>, bar: &Bar) -> anyhow::Result<()> {
+    let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
+    let (saved, epoch) =
+        (block_on(Box::pin(backup::save(cluster, folder, node, &draw)))?, cluster.view().epoch());
+    bar.clear();
+    let saved = saved.map_err(|error| match &error {
+        backup::Error::Export(export) => {
+            Failure::new(export.exit_code(), format!("epoch {epoch}: {error}")).into()
+        }
+        _ => anyhow::Error::from(error),
+    })?;
+    let Saved { node, size, new, part, bytes } = saved;
+    Ok(print(&match part {
+        None => format!("nothing is new: all {size} leaves of epoch {epoch} are there\n"),
+        Some(part) => {
+            format!(
+                "{}: {new} new leaves of epoch {epoch} from {node}, {size} in all; {bytes} bytes\n",
+                part.display()
+            )
+        }
+    })?)
+}
+
+/// What a server has taken in, for people.
+pub(super) fn answers_for(restored: &Restored) -> String {
+    let open = match restored.open {
+        0 => String::new(),
+        open => format!("; {open} had no token when they were saved, and stay undecided"),
+    };
+    format!(
+        "the server answers for {} exchanges of earlier epochs once it is started{open}\n",
+        restored.exchanges
+    )
 }

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::{Args, Parser};
-use fairpost::client::{self, Client};
 use fairpost_node::keys::public_file;
 use fairpost_ops::change::{self, ApplyError, Edit, Numbers, Options, Plan, Summary};
 use fairpost_ops::operator::{self, Operator};
-use fairpost_ops::{evidence, settings};
-use fairpost_proto::armor;
+use fairpost_ops::{cluster, evidence, settings};
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::trust::Trust;
+use fairpost_proto::{armor, epoch};
 
 use crate::Verb;
 use crate::shared::{AGAIN, ERROR, Failure, Files, Output, USAGE, block_on, print};
@@ -212,10 +211,7 @@ impl Verb for Change {
 /// Puts the newest trust file into the place of this one.
 fn fetch(path: &Path) -> anyhow::Result<String> {
     let trust = settings::read_trust(path)?;
-    let newest = block_on(async {
-        let client = Client::new(trust.clone(), client::Options::default())?;
-        Ok::<_, client::Error>(client.latest_trust().await)
-    })??;
+    let newest = block_on(cluster::latest_trust(trust.clone()))??;
     let (epoch, before) = (newest.view().epoch(), trust.view().epoch());
     if epoch == before {
         return Ok(format!("No server knows of an epoch after {epoch}: {} stays.\n", path.display()));
@@ -280,8 +276,7 @@ fn apply(files: &Files, out: Option<PathBuf>, timeout: Duration, file: &Path) ->
     })?;
     write_trust(&out, &applied.trust)?;
     let (view, from) = (applied.trust.view(), applied.from);
-    let rules = trust.view().parameters();
-    let last = from.plus(rules.longest_lifetime).plus(rules.grace);
+    let last = epoch::last_deadline(view, from);
     let (next, before) = (view.epoch(), trust.view().epoch());
     if change.change().loss().is_some() {
         return Ok(format!(
@@ -292,7 +287,7 @@ fn apply(files: &Files, out: Option<PathBuf>, timeout: Duration, file: &Path) ->
     }
     Ok(format!(
         "What is sealed from {from} on is decided by the servers of epoch {}. Keep those of epoch {} running until {last}: they decide what was sealed \
-         before.\nThe new trust file is {}; the old one stays good.\n",
+         before. Then `fairpostctl node retire` destroys their shares.\nThe new trust file is {}; the old one stays good.\n",
         next,
         before,
         out.display()

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use fairpost_node::ceremony::Paths;
 use fairpost_ops::settings::{Settings, exported};
-use fairpost_ops::startup;
+use fairpost_ops::{lineage, startup};
 
 use crate::Verb;
 use crate::shared::{Output, print};
@@ -42,10 +42,16 @@ impl Verb for Config {
                 output.show(&Settings::read(&config, &exported())?, |settings| settings.table(effective))?;
             }
             Self::Validate { config } => {
-                let valid = startup::validate(&config)?;
-                let without = Paths::new(&valid).is_without_share(&valid);
-                let without = if without { "; it has no share, and signs nothing" } else { "" };
-                print(&format!("{}: node {} is ready to start{without}\n", config.display(), valid.name))?;
+                for config in lineage::running(&config)? {
+                    let valid = startup::validate(&config)?;
+                    let without = Paths::new(&valid).is_without_share(&valid);
+                    let without = if without { "; it has no share, and signs nothing" } else { "" };
+                    print(&format!(
+                        "{}: node {} is ready to start{without}\n",
+                        config.display(),
+                        valid.name
+                    ))?;
+                }
             }
         }
         Ok(ExitCode::SUCCESS)

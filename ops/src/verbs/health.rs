@@ -36,7 +36,7 @@ impl Verb for Health {
         let asking = async {
             let until = self.wait.map(|seconds| Instant::now() + Duration::from_secs(seconds));
             loop {
-                let report = status::report(&cluster).await?;
+                let report = status::survey(&cluster).await?;
                 if self.code(&report) == 0 || until.is_none_or(|until| Instant::now() >= until) {
                     return Ok::<_, anyhow::Error>(report);
                 }

@@ -1,4 +1,4 @@
-//! `fairpostctl node`: one server, before it is a member.
+//! `fairpostctl node`: one server, its beginning and its end.
 
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -9,11 +9,13 @@ use anyhow::anyhow;
 use clap::Parser;
 use fairpost_ops::node::{self, Joins, Options};
 use fairpost_ops::operator;
+use fairpost_ops::retire::{self, Plan, Retired};
 
 use crate::Verb;
-use crate::shared::{Failure, print, whole};
+use crate::shared::{AGAIN, Bar, ERROR, Failure, block_on, print, whole};
+use crate::verbs::backup::answers_for;
 
-/// One server, before it is a member.
+/// One server: its beginning and its end.
 #[derive(Debug, Parser)]
 pub(crate) enum Node {
     /// Make a server's keys and configuration, and print its public card.
@@ -52,25 +54,84 @@ pub(crate) enum Node {
         #[arg(long, value_name = "FILE", requires = "copy")]
         passphrase_file: Option<PathBuf>,
     },
+    /// End an epoch on this machine: the next server takes over what it decided, and its share is destroyed.
+    #[command(after_help = "Example:\n  \
+        fairpostctl node retire --config /etc/fairpost/n1/fairpostd.toml --epoch 0 /backup/post\n\n\
+        Every member of that epoch or the next runs it, one at a time, as the server's user and while the server is off. The backup is verified, and has to have \
+        all that the old server has. It can be run again, also with a newer backup.\n\n\
+        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch's last deadline is still to come.")]
+    Retire {
+        /// The configuration that the member's unit runs.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+        /// The epoch.
+        #[arg(long, value_name = "NUMBER")]
+        epoch: u32,
+        /// Also before its last deadline: its mails that have no verdict never get one.
+        #[arg(long)]
+        even_so: bool,
+        /// Only say whether it can be done. Nothing is changed.
+        #[arg(long)]
+        dry_run: bool,
+        /// The folder of `fairpostctl backup save`. A member that has left needs none.
+        backup: Option<PathBuf>,
+    },
 }
 
 impl Verb for Node {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let Self::Init { dir: folder, name, address, listen, state, joins, after, copy, passphrase_file } =
-            self;
-        let card = folder.join(node::CARD);
-        let options = Options { folder, name, address, listen, state };
-        let joins = match (joins, copy.zip(passphrase_file)) {
-            (Some(trust), Some((copy, passphrase))) => Some(Joins::Restored { trust, copy, passphrase }),
-            (joins, _) => joins.map(Joins::New).or(after.map(Joins::Stays)),
-        };
-        let made = whole(|| match &joins {
-            Some(joins) => node::init_joining(&options, joins, operator::now()),
-            None => node::init(&options, operator::now()),
-        })?;
-        let member = made.map_err(|error| Failure::new(error.exit_code(), error))?;
-        print(&std::fs::read_to_string(&card).map_err(|error| anyhow!("{}: {error}", card.display()))?)?;
-        let _ = writeln!(io::stderr(), "{} at {}, key {}", member.name, member.address, member.key_id());
+        match self {
+            Self::Init { dir: folder, name, address, listen, state, joins, after, copy, passphrase_file } => {
+                let joins = match (joins, copy.zip(passphrase_file)) {
+                    (Some(trust), Some((copy, passphrase))) => {
+                        Some(Joins::Restored { trust, copy, passphrase })
+                    }
+                    (joins, _) => joins.map(Joins::New).or(after.map(Joins::Stays)),
+                };
+                init(&Options { folder, name, address, listen, state }, joins.as_ref())?;
+            }
+            Self::Retire { config, epoch, even_so, dry_run, backup } => {
+                retire(&Plan { config: &config, epoch, backup: backup.as_deref(), even_so, dry_run })?;
+            }
+        }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn init(options: &Options, joins: Option<&Joins>) -> anyhow::Result<()> {
+    let made = whole(|| match joins {
+        Some(joins) => node::init_joining(options, joins, operator::now()),
+        None => node::init(options, operator::now()),
+    })?;
+    let member = made.map_err(|error| Failure::new(error.exit_code(), error))?;
+    let card = options.folder.join(node::CARD);
+    print(&std::fs::read_to_string(&card).map_err(|error| anyhow!("{}: {error}", card.display()))?)?;
+    let _ = writeln!(io::stderr(), "{} at {}, key {}", member.name, member.address, member.key_id());
+    Ok(())
+}
+
+fn retire(plan: &Plan<'_>) -> anyhow::Result<()> {
+    let bar = Bar::default();
+    let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
+    let retired = block_on(Box::pin(retire::retire(plan, operator::now(), &draw)))?;
+    bar.clear();
+    let Retired { restored, destroyed, credential } = retired.map_err(|error| {
+        Failure::new(if matches!(error, retire::Error::TooEarly(_)) { AGAIN } else { ERROR }, error)
+    })?;
+    let epoch = plan.epoch;
+    if plan.dry_run {
+        return Ok(print(&format!("epoch {epoch} can retire here\n"))?);
+    }
+    let lines = [
+        restored.as_ref().map(answers_for),
+        destroyed.map(|share| format!("{} is destroyed: destroy its copies as well\n", share.display())),
+        credential.map(|share| {
+            format!(
+                "{} is a credential: take it out of the unit, and destroy it and its copies\n",
+                share.display()
+            )
+        }),
+        Some(format!("epoch {epoch} has retired here\n")),
+    ];
+    Ok(print(&lines.into_iter().flatten().collect::<String>())?)
 }

@@ -1,5 +1,6 @@
 //! `fairpostctl share`: a node's share of the cluster's key, encrypted in its file, opened and closed.
 
+use std::cell::OnceCell;
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -10,7 +11,8 @@ use anyhow::bail;
 use clap::{Args, Parser};
 use fairpost::interrupt;
 use fairpost_node::keys::{Passphrase, read_passphrase};
-use fairpost_ops::share::Here;
+use fairpost_ops::lineage;
+use fairpost_ops::share::{Door, Here};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
@@ -28,7 +30,8 @@ pub(crate) enum Share {
         after_help = "Examples:\n  fairpostctl share open --config /etc/fairpost/n1/fairpostd.toml\n  \
         fairpostctl share open --dir demo --member n2 --passphrase-file n2.pass\n  \
         fairpostctl share open --config n1/fairpostd.toml --decrypt-file\n\n\
-        On the node's own machine its identity key is enough; from elsewhere it takes an operator's.\n\n\
+        On the node's own machine its identity key is enough; from elsewhere it takes an operator's. --config opens the shares of all epochs that\n\
+        run there, --member that of the trust file's newest.\n\n\
         Exit codes: 0 it is open, 1 error or wrong passphrase, 64 wrong usage, 75 the node does not answer."
     )]
     Open {
@@ -58,7 +61,7 @@ pub(crate) enum Share {
     #[command(after_help = "Example:\n  \
         fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --passphrase-file n1.pass > n1.copy\n\n\
         A copy never signs: `fairpostctl node init --copy` makes a server of it that deals the share on in a change. Where the share is encrypted, the copy gets \
-        the same passphrase. After each change make a new one, and destroy the old one: whoever has three of four, with their passphrases, has the cluster's key.")]
+        the same passphrase. It is of the newest epoch that has begun: after each change make a new one, and destroy the old one: whoever has three of four, with their passphrases, has the cluster's key.")]
     Copy {
         /// The server's configuration.
         #[arg(long, value_name = "FILE")]
@@ -77,6 +80,8 @@ pub(crate) struct Which {
     /// A file of mode 0600 with the passphrase; - for standard input [default: ask on the terminal].
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    #[arg(skip)]
+    given: OnceCell<Passphrase>,
 }
 
 impl Verb for Share {
@@ -85,7 +90,7 @@ impl Verb for Share {
             Self::Open { which, decrypt_file } => open(&which, decrypt_file)?,
             Self::Close { which, keep_open } => close(&which, keep_open)?,
             Self::Copy { config, passphrase_file } => {
-                let here = Here::open(&config, Duration::ZERO)?;
+                let here = Here::open(&lineage::newest(&config)?, Duration::ZERO)?;
                 let is_new = !here.is_encrypted()?;
                 print(&here.copy(&passphrase(passphrase_file.as_deref(), is_new)?)?)?;
             }
@@ -95,55 +100,76 @@ impl Verb for Share {
 }
 
 fn open(which: &Which, decrypt_file: bool) -> anyhow::Result<()> {
-    let (door, passphrase) = if let Some(config) = &which.node.config {
-        let here = Here::open(config, which.node.patience())?;
+    let opened = |door: &Door, passphrase: Option<&Passphrase>| {
+        block_on(door.open(passphrase))?.map_err(Failure::from)?;
+        anyhow::Ok(print(
+            "the share is open: the node signs once the others have told what they hold of it\n",
+        )?)
+    };
+    let Some(config) = &which.node.config else {
+        return opened(&which.node.far()?, Some(which.passphrase(false)?));
+    };
+    which.each(&lineage::running(config)?, |here| {
         if here.joins() {
-            block_on(here.open_old(&which.passphrase(false)?))?.map_err(Failure::from)?;
-            print("the share of the epoch before is open: the server takes part in the change\n")?;
-            return Ok(());
+            block_on(here.open_old(which.passphrase(false)?))?.map_err(Failure::from)?;
+            return Ok(print(
+                "the share of the epoch before is open: the server takes part in the change\n",
+            )?);
         }
         let passphrase = if here.is_encrypted()? { Some(which.passphrase(false)?) } else { None };
-        if let (true, Some(passphrase)) = (decrypt_file, &passphrase) {
+        if let (true, Some(passphrase)) = (decrypt_file, passphrase) {
             here.decrypt(passphrase)?;
             print(&format!("{} has the share without a passphrase\n", here.file().display()))?;
         }
-        (here.door, passphrase)
-    } else {
-        (which.node.far()?, Some(which.passphrase(false)?))
-    };
-    block_on(door.open(passphrase.as_ref()))?.map_err(Failure::from)?;
-    print("the share is open: the node signs once the others have told what they hold of it\n")?;
-    Ok(())
+        opened(&here.door, passphrase)
+    })
 }
 
 fn close(which: &Which, keep_open: bool) -> anyhow::Result<()> {
-    let door = if let Some(config) = &which.node.config {
-        let here = Here::open(config, which.node.patience())?;
+    let closed = |door: &Door| {
+        block_on(door.close())?.map_err(Failure::from)?;
+        anyhow::Ok(print("the node has forgotten its share, and signs nothing until it is opened\n")?)
+    };
+    let Some(config) = &which.node.config else {
+        if which.passphrase_file.is_some() {
+            let problem = "a passphrase encrypts the share's file, which only its own machine has: give --config there, or no --passphrase-file";
+            return Err(Failure::usage(problem).into());
+        }
+        return closed(&which.node.far()?);
+    };
+    which.each(&lineage::serving(config)?, |here| {
         if !here.is_encrypted()? {
-            here.encrypt(&which.passphrase(true)?)?;
+            here.encrypt(which.passphrase(true)?)?;
             print(&format!("{} has the share encrypted\n", here.file().display()))?;
         } else if which.passphrase_file.is_some() {
-            here.check(&which.passphrase(false)?)?;
+            here.check(which.passphrase(false)?)?;
         }
         here.sweep()?;
-        if keep_open {
-            return Ok(());
-        }
-        here.door
-    } else if which.passphrase_file.is_some() {
-        let problem = "a passphrase encrypts the share's file, which only its own machine has: give --config there, or no --passphrase-file";
-        return Err(Failure::usage(problem).into());
-    } else {
-        which.node.far()?
-    };
-    block_on(door.close())?.map_err(Failure::from)?;
-    print("the node has forgotten its share, and signs nothing until it is opened\n")?;
-    Ok(())
+        if keep_open { Ok(()) } else { closed(&here.door) }
+    })
 }
 
 impl Which {
-    fn passphrase(&self, is_new: bool) -> anyhow::Result<Passphrase> {
-        passphrase(self.passphrase_file.as_deref(), is_new)
+    /// Does this for each of a member's servers, also where it fails for one: each epoch has a share of its own.
+    fn each(&self, configs: &[PathBuf], work: impl Fn(&Here) -> anyhow::Result<()>) -> anyhow::Result<()> {
+        let mut done = Ok(());
+        for config in configs {
+            if configs.len() > 1 {
+                print(&format!("{}:\n", config.display()))?;
+            }
+            let here = Here::open(config, self.node.patience()).map_err(anyhow::Error::from);
+            done = done.and(here.and_then(|here| work(&here)));
+        }
+        done
+    }
+
+    /// It is asked for once.
+    fn passphrase(&self, is_new: bool) -> anyhow::Result<&Passphrase> {
+        if let Some(given) = self.given.get() {
+            return Ok(given);
+        }
+        let given = passphrase(self.passphrase_file.as_deref(), is_new)?;
+        Ok(self.given.get_or_init(|| given))
     }
 }
 

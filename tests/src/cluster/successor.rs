@@ -1,18 +1,31 @@
 //! The servers of a cluster's next epoch, beside those of this one.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use fairpost_ops::evidence::parse_time;
 use fairpost_ops::operator::Operator;
 
 use super::{Cluster, Node, binary, free_ports};
-use crate::{Ended, run};
+use crate::{Ended, eventually, run};
 
 /// Runs `fairpostctl`, which must do it; gives what it says.
 async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
     let ended = run("fairpostctl", arguments, b"").await?;
     ensure!(ended.code == Some(0), "fairpostctl {}: {ended:?}", arguments.join(" "));
     Ok(ended.out)
+}
+
+/// Waits until mails that are sealed now belong to the epoch of which `change apply` has told.
+pub async fn begun(applied: &Ended) {
+    let told = String::from_utf8_lossy(&applied.out);
+    let from =
+        told.split_once("sealed from ").and_then(|(_, rest)| parse_time(rest.split_once(" on")?.0).ok());
+    assert!(from.is_some(), "{applied:?}");
+    // Terms have whole seconds.
+    let left = from.map_or(0, |from| (from.millis() + 1000).saturating_sub(fairpost::now().millis()));
+    tokio::time::sleep(Duration::from_millis(left)).await;
 }
 
 impl Cluster {
@@ -122,20 +135,6 @@ impl Cluster {
         Ok(dir.join("node.card"))
     }
 
-    /// The configuration of this member's server of the newest epoch.
-    pub fn newest_config(&self, name: &str) -> anyhow::Result<PathBuf> {
-        let mut config =
-            self.nodes.iter().find(|node| node.name == name).context("no such server")?.config.clone();
-        let mut epochs = 1..=self.trust.view().epoch();
-        while let Some(next) = epochs.find_map(|epoch| {
-            let data = config.parent()?.join(format!("data/epochs/{epoch}/fairpostd.toml"));
-            data.exists().then_some(data)
-        }) {
-            config = next;
-        }
-        Ok(config)
-    }
-
     /// Has an operator propose, approve and apply a change by these words; gives what the last command says.
     pub async fn change(&mut self, words: &[&str]) -> anyhow::Result<Ended> {
         let (dir, file) = (self.path().display().to_string(), self.path().join("cluster.change"));
@@ -146,6 +145,27 @@ impl Cluster {
         ensure!(applied.code == Some(0), "{applied:?}\n{}", self.log(0));
         self.trust = fairpost::trust::load(&self.path().join("cluster.trust"))?;
         Ok(applied)
+    }
+
+    /// Has a member's owner retire an epoch before its last deadline, by the backup in this folder, which is brought up to date if that is asked for. The
+    /// server runs again afterwards.
+    pub async fn retire(&mut self, index: usize, epoch: u32, backup: &Path) -> anyhow::Result<()> {
+        let (dir, epoch, backup) =
+            (self.path().display().to_string(), epoch.to_string(), backup.display().to_string());
+        let node = self.node(index)?;
+        let (name, config) = (node.name.clone(), node.config.display().to_string());
+        loop {
+            self.stop(index).await?;
+            let retire = ["node", "retire", "--even-so", "--config", &config, "--epoch", &epoch, &backup];
+            let retired = run("fairpostctl", retire, b"").await?;
+            self.launch(index)?;
+            if retired.code == Some(0) {
+                return Ok(());
+            }
+            ensure!(retired.err.contains("save again"), "{retired:?}");
+            let save = ["backup", "save", "--dir", &dir, "--epoch", &epoch, "--node", &name, &backup];
+            eventually("a newer backup", async || ctl(&save).await.ok()).await?;
+        }
     }
 
     fn operator_key(&self) -> String {

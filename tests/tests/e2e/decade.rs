@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, People, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove};
 
-use crate::epochs::begun;
-use crate::loss::{applied_from, ctl};
+use crate::loss::ctl;
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -92,12 +91,11 @@ async fn a_cluster_outlives_ten_years() {
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let newest = cluster.trust.view().epoch();
-    for epoch in 0..=newest {
-        ctl(0, &["backup", "save", "--dir", &dir, "--epoch", &epoch.to_string(), &backup]).await;
-    }
+    ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).await;
     let mut copies = Vec::new();
     for name in ["n5", "n6", "n7"] {
-        let config = cluster.newest_config(name).unwrap().display().to_string();
+        let config =
+            cluster.nodes.iter().find(|node| node.name == name).unwrap().config.display().to_string();
         let copy = elsewhere.path().join(name);
         let made = ["share", "copy", "--config", &config, "--passphrase-file", &passphrase];
         fs::write(&copy, fairpost_tests::run("fairpostctl", made, b"").await.unwrap().out).unwrap();
@@ -138,11 +136,8 @@ async fn a_cluster_outlives_ten_years() {
             assert_eq!(fairpost::verify::verify(&proof, trust).unwrap().verdict, Verdict::Released);
         }
     }
+    begun(&applied).await;
     let mut new = seal(&last);
-    while new.terms().created <= applied_from(&applied.out) {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        new = seal(&last);
-    }
     assert_eq!(open(&client, &people, &mut new).await.unwrap(), mail());
     assert_eq!(prove(&client, &people, &mut new).await.unwrap().epoch, newest + 1);
 }

@@ -1,5 +1,7 @@
 //! From one epoch of a cluster to the next, by real processes.
 
+mod interrupted;
+mod retire;
 mod rogue;
 
 use std::path::{Path, PathBuf};
@@ -9,22 +11,14 @@ use fairpost_api::v1::EndEpochRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_ops::change::{self, Plan};
 use fairpost_ops::operator::{self, Operator};
+use fairpost_proto::ceremony::NewShares;
 use fairpost_proto::change::ApprovedChange;
-use fairpost_proto::ids::{Digest, Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, Ended, People, Settings, eventually, mail, open, prove, run};
+use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove, run};
 
 use crate::loss::ctl;
 
 const HOUR: Span = Span::from_seconds(3600);
-
-/// Waits until mails that are sealed now belong to the epoch that the command has told of.
-pub(crate) async fn begun(applied: &Ended) {
-    let told = String::from_utf8_lossy(&applied.out);
-    let from = told.split_once("sealed from ").and_then(|(_, rest)| rest.split_once(" on")).unwrap().0;
-    while fairpost::now().to_string().as_str() <= from {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
 
 /// Waits until all servers are ready, and nothing is wrong but how full this machine's disk is.
 async fn fine(dir: &str) {
@@ -102,6 +96,9 @@ async fn members_change_again_and_again() {
     let mut alone = seal(&third);
     assert_eq!(open(&new, &people, &mut alone).await.unwrap(), mail());
     assert_eq!(prove(&new, &people, &mut alone).await.unwrap().verdict, Verdict::Released);
+    // But mails of the epochs before wait for their servers, and operators hear of that.
+    let status = third.ctl("status").await.unwrap();
+    assert!(String::from_utf8_lossy(&status.out).contains("alarm    epoch 1 decides nothing"), "{status:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,23 +134,6 @@ async fn operators_alone_renew_and_replace() {
         assert_eq!(open(&first, &people, mail_of).await.unwrap(), mail());
     }
 
-    // Once all its deadlines are over, the first epoch's servers need not run: the next ones answer, from a backup.
-    assert_eq!(first.latest_trust().await.view().epoch(), 1);
-    let backup = cluster.path().join("backup").display().to_string();
-    ctl(0, &["backup", "save", "--dir", &dir, "--epoch", "0", &backup]).await;
-    for server in 0..4 {
-        let next = cluster.newest_config(&cluster.nodes[server].name).unwrap().display().to_string();
-        cluster.kill(server).unwrap();
-        ctl(0, &["backup", "restore", "--config", &next, &backup]).await;
-        let config = &cluster.nodes[server].config;
-        let text = std::fs::read_to_string(config).unwrap();
-        std::fs::write(config, format!("retired = true\n{text}")).unwrap();
-        cluster.launch(server).unwrap();
-        fine(&dir).await;
-    }
-    assert_eq!(open(&first, &people, &mut before).await.unwrap(), mail());
-    assert_eq!(prove(&first, &people, &mut before).await.unwrap().epoch, 0);
-
     // A dead member is replaced by a server that waits for whatever change there is.
     cluster.kill(3).unwrap();
     let card = cluster.recruit("n5").await.unwrap().display().to_string();
@@ -181,8 +161,7 @@ async fn a_cancelled_change_is_never_applied() {
     let there = ctl(0, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
     assert!(there.contains("it can be applied"), "{there}");
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
-    let refused = ctl(75, &["change", "apply", "--dir", &dir, "--timeout", "5", &change]).await;
-    assert!(refused.contains("cancelled"), "{refused}");
+    waits_for("cancelled", &dir, &change).await;
 
     // Another one is, with a share that somebody has to open.
     let (config, passphrase) =
@@ -192,13 +171,39 @@ async fn a_cancelled_change_is_never_applied() {
     let passphrase = passphrase.display().to_string();
     ctl(0, &["share", "close", "--keep-open", "--config", &config, "--passphrase-file", &passphrase]).await;
     approved_refresh(&cluster).await;
-    let waits = ctl(75, &["change", "apply", "--dir", &dir, "--timeout", "5", &change]).await;
-    assert!(waits.contains("n1: its share of before is encrypted"), "{waits}");
-    let next = cluster.nodes[0].config.with_file_name("data/epochs/1/fairpostd.toml").display().to_string();
-    ctl(0, &["share", "open", "--config", &next, "--passphrase-file", &passphrase]).await;
+    waits_for("n1: its share of before is encrypted", &dir, &change).await;
+    let open = ["share", "open", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase];
+    ctl(0, &open).await;
     ctl(0, &["change", "apply", "--dir", &dir, &change]).await;
-    let share = std::fs::read_to_string(Path::new(&next).with_file_name("share.toml")).unwrap();
+    let share =
+        std::fs::read_to_string(Path::new(&config).with_file_name("data/epochs/1/share.toml")).unwrap();
     assert!(share.contains("encrypted_share"), "it does not lie in clear");
+    fine(&dir).await;
+
+    // An operator closes and opens the newest share from afar. Its owner does so with those of both epochs.
+    ctl(0, &["share", "close", "--config", &config, "--timeout", "60"]).await;
+    ctl(
+        0,
+        &[
+            "share",
+            "open",
+            "--dir",
+            &dir,
+            "--member",
+            "n1",
+            "--timeout",
+            "60",
+            "--passphrase-file",
+            &passphrase,
+        ],
+    )
+    .await;
+    let status = cluster.ctl("status").await.unwrap();
+    assert!(
+        String::from_utf8_lossy(&status.out).contains("in epoch 0: n1: its share is closed"),
+        "{status:?}"
+    );
+    ctl(0, &open).await;
     fine(&dir).await;
 
     let late = ctl(1, &["change", "cancel", "--dir", &dir, &change]).await;
@@ -266,26 +271,15 @@ async fn a_revoked_certificate_opens_no_further_mail() {
 async fn a_change_ends_without_its_operator() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = People::new(&cluster).unwrap();
-    let (client, trust) = (cluster.client(0).unwrap(), cluster.trust.clone());
+    let client = cluster.client(0).unwrap();
     let approved = approved_refresh(&cluster).await;
-    let key = cluster.path().join("operator/operator.key");
-    let (key, operator) = (operator::read_key(&key).unwrap(), Operator::open(&key).unwrap());
-    let log = cluster.path().join("cluster.resharing");
-    let plan = Plan { trust: &trust, change: &approved, log: &log, timeout: Duration::from_secs(60) };
-    let shares = Box::pin(change::make_shares(&plan, &operator, &key, |_| ())).await.unwrap();
+    let shares = new_shares(&cluster, &approved).await;
 
     // One server signs that its epoch ends, and dies. Two others are away until that time is over, and then nobody leads the change any more.
     cluster.kill(2).unwrap();
     cluster.kill(3).unwrap();
     let from = fairpost::now().plus(Span::from_seconds(9));
-    let request = EndEpochRequest {
-        change: approved.to_bytes(),
-        new_shares: shares.to_bytes(),
-        log_size: 0,
-        log_root: Digest::of(b"").as_bytes().to_vec(),
-        from_millis: from.millis(),
-    };
-    EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
+    ends_by(&cluster, &approved, &shares, from).await;
     cluster.kill(0).unwrap();
     cluster.launch(0).unwrap();
     while fairpost::now() <= from {
@@ -324,14 +318,44 @@ async fn a_silent_newcomer_is_named_and_replaced() {
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
     assert_eq!((&shown["members"][3]["name"], &shown["leaves"][0]["name"]), (&"n5".into(), &"n4".into()));
     assert_eq!((&shown["approvals"][0]["approved"], &shown["approvals_needed"]), (&true.into(), &1.into()));
-    let waits = ctl(75, &["change", "apply", "--dir", &dir, "--timeout", "5", &change]).await;
-    assert!(waits.contains("n5 does not take part"), "{waits}");
+    waits_for("n5 does not take part", &dir, &change).await;
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
 
     let card = cluster.recruit("n6").await.unwrap().display().to_string();
     begun(&cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap()).await;
     assert!(cluster.trust.view().member_by_name("n6").is_some());
     fine(&dir).await;
+}
+
+/// Leads a change as far as its new shares.
+async fn new_shares(cluster: &Cluster, change: &ApprovedChange) -> NewShares {
+    let key = cluster.path().join("operator/operator.key");
+    let (key, operator) = (operator::read_key(&key).unwrap(), Operator::open(&key).unwrap());
+    let log = cluster.path().join("cluster.resharing");
+    let plan = Plan { trust: &cluster.trust, change, log: &log, timeout: Duration::from_secs(150) };
+    Box::pin(change::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
+}
+
+/// Has the first server sign that its epoch ends so. Nobody leads the change any further.
+async fn ends_by(cluster: &Cluster, change: &ApprovedChange, shares: &NewShares, from: Timestamp) {
+    let request = EndEpochRequest {
+        change: change.to_bytes(),
+        new_shares: shares.to_bytes(),
+        log_size: 0,
+        log_root: Digest::of(b"").as_bytes().to_vec(),
+        from_millis: from.millis(),
+    };
+    EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
+}
+
+/// Applies a change that can't end, until the command names this reason: on a slow machine it waits for others first.
+async fn waits_for(reason: &str, dir: &str, change: &str) {
+    let named = async || {
+        let said = ctl(75, &["change", "apply", "--dir", dir, "--timeout", "3", change]).await;
+        println!("{said}");
+        said.contains(reason).then_some(())
+    };
+    eventually(reason, named).await.unwrap();
 }
 
 /// A change that renews all shares, and that the operator has approved.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, People, Settings, mail, open, prove, run};
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove, run};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -46,6 +46,15 @@ async fn a_cluster_outlives_all_its_disks() {
     }
     let backup = text(&elsewhere.path().join("backup"));
     ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
+    // What happens after the last backup. A slow machine may miss a deadline.
+    let brief = || people.seal(&lost, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
+    let decided = eventually("two verdicts in time", async || {
+        let (mut released, withdrawn) = (brief(), brief());
+        open(&old, &people, &mut released).await.ok()?;
+        let verdict = old.withdraw(&people.sender, &withdrawn).await.ok()?.verdict;
+        (verdict == Verdict::Withdrawn).then_some((released, withdrawn))
+    });
+    let ((released, withdrawn), unseen) = (decided.await.unwrap(), brief());
 
     for server in 0..4 {
         lost.kill(server).unwrap();
@@ -79,26 +88,21 @@ async fn a_cluster_outlives_all_its_disks() {
     let proof = prove(&new, &people, &mut opened).await.unwrap();
     assert_eq!((proof.verdict, proof.epoch), (Verdict::Released, 0));
     // What was not is never decided: the lost servers may have done it.
+    let is_over = |refused: &Error| matches!(refused, Error::Rejected(why) if why.reason == Reason::Other("EPOCH_OVER".into()));
     let refused = open(&new, &people, &mut shut).await.unwrap_err();
-    let refused = refused.downcast_ref::<Error>().unwrap();
-    assert!(
-        matches!(refused, Error::Rejected(why) if why.reason == Reason::Other("EPOCH_OVER".into())),
-        "{refused}"
-    );
+    assert!(is_over(refused.downcast_ref().unwrap()), "{refused}");
+    // Nor does anything expire that the backup knows nothing of.
+    for sealed in [&released, &withdrawn, &unseen] {
+        let grace = next.trust.view().parameters().grace;
+        let expired = sealed.terms().expires.plus(grace).plus(grace);
+        eventually("a deadline", async || (fairpost::now() > expired).then_some(())).await.unwrap();
+        let refused = new.status(&people.sender, sealed).await.unwrap_err();
+        assert!(is_over(&refused), "{refused}");
+    }
     // And what is sealed from now on is decided as ever, with one server down.
     next.kill(0).unwrap();
+    begun(&applied).await;
     let mut fresh = seal(&lost);
-    while fresh.terms().created <= applied_from(&applied.out) {
-        fresh = seal(&lost);
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-    }
     assert_eq!(open(&new, &people, &mut fresh).await.unwrap(), mail());
     assert_eq!(prove(&new, &people, &mut fresh).await.unwrap().epoch, 1);
-}
-
-/// When the epoch begins of which the command has told.
-pub(crate) fn applied_from(told: &[u8]) -> fairpost_proto::ids::Timestamp {
-    let told = String::from_utf8_lossy(told);
-    let from = told.split_once("sealed from ").and_then(|(_, rest)| rest.split_once(" on")).unwrap().0;
-    fairpost_ops::evidence::parse_time(from).unwrap()
 }

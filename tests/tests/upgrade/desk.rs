@@ -33,8 +33,11 @@ pub(crate) struct Desk {
 impl Desk {
     /// Two people whom the cluster's authority has certified, by these programs.
     pub(crate) async fn new(cluster: &Cluster, release: &Release) -> Self {
-        let trust = cluster.path().join("cluster.trust");
-        let desk = Self { folder: tempfile::tempdir().unwrap(), trust, mails: AtomicUsize::default() };
+        let folder = tempfile::tempdir().unwrap();
+        // It stays that of today, whatever operators do with theirs.
+        let trust = folder.path().join("cluster.trust");
+        std::fs::copy(cluster.path().join("cluster.trust"), &trust).unwrap();
+        let desk = Self { folder, trust, mails: AtomicUsize::default() };
         let ca = cluster.ca().display().to_string();
         for party in ["sender", "recipient"] {
             let line = format!("identity new --ca {ca} --out @{party}.id {party}@example.org");

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_node::config::Config;
-use fairpost_tests::{Cluster, Ended, Settings, eventually};
+use fairpost_tests::{Cluster, Ended, Settings, begun, eventually};
 use futures::future::join_all;
 
 use desk::{Desk, Party};
@@ -56,9 +56,8 @@ async fn validate(release: &Release, config: &Path) -> Ended {
 
 impl Site {
     /// Four servers of the released version with a key that they have made together.
-    async fn begin(old: Release) -> Self {
-        let mut cluster =
-            Cluster::prepare_with(&old.program("fairpostctl"), Settings::default(), &[]).unwrap();
+    async fn begin(old: Release, settings: Settings) -> Self {
+        let mut cluster = Cluster::prepare_with(&old.program("fairpostctl"), settings, &[]).unwrap();
         for node in 0..4 {
             cluster.nodes[node].run_program(old.program("fairpostd"));
             cluster.launch(node).unwrap();
@@ -159,7 +158,7 @@ impl Site {
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_change_their_version_under_load() {
     let Some(old) = Release::of(RELEASED) else { return };
-    let mut site = Box::pin(Site::begin(old.clone())).await;
+    let mut site = Box::pin(Site::begin(old.clone(), Settings::default())).await;
     let new = site.new.clone();
 
     let (busy, desk) = (Arc::new(AtomicBool::new(true)), Arc::clone(&site.desk));
@@ -197,4 +196,36 @@ async fn servers_change_their_version_under_load() {
         assert_eq!(desk.verdict(&new, name).await, verdict);
         desk.prove(&new, name).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_clients_outlive_their_servers() {
+    let Some(old) = Release::of(RELEASED) else { return };
+    let Site { mut cluster, desk, new, .. } =
+        Box::pin(Site::begin(old.clone(), Settings { skew_millis: 2000, ..Settings::default() })).await;
+    let (proved, waiting) = (desk.exchange(&old).await, desk.seal(&old).await);
+    for node in 0..4 {
+        cluster.stop(node).await.unwrap();
+        cluster.nodes[node].run_program(new.program("fairpostd"));
+        cluster.launch(node).unwrap();
+        cluster.ready(node).await.unwrap();
+    }
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    desk.open(&old, &waiting).await;
+    desk.open(&old, &desk.seal(&old).await).await;
+
+    let backup = cluster.path().join("backup");
+    let saved = ctl(&cluster, &new, &format!("backup save {}", backup.display())).await;
+    assert_eq!(saved.code, Some(0), "{saved:?}");
+    for node in 0..4 {
+        cluster.retire(node, 0, &backup).await.unwrap();
+    }
+    for name in [&proved, &waiting] {
+        desk.open(&old, name).await;
+        desk.prove(&old, name).await;
+    }
+    let later = desk.seal(&old).await;
+    desk.open(&old, &later).await;
+    desk.prove(&new, &later).await;
+    desk.judge(&old, &later).await;
 }

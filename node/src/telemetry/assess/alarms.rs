@@ -40,6 +40,7 @@ pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now:
     alarms.extend(ailing.map(|(node, text)| of(kind::ailing(node))((&node.name, text))));
     alarms.extend(epochs(view, answers).map(of(Kind::Epoch)));
     alarms.extend(half_ended(answers).map(of(Kind::Epoch)));
+    alarms.extend(unretired(view, answers, now).map(of(Kind::Epoch)));
     alarms.extend(leaders(answers).map(whole(Kind::Leaders)));
     alarms.extend(clocks(view, answers).map(whole(Kind::Clock)));
     alarms.extend(behind(view, answers).map(of(Kind::Behind)));
@@ -117,6 +118,20 @@ fn half_ended<'a>(answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a s
             "{name} has signed that its epoch ends at {from}, and too few others have: have all servers run, and apply the change again"
         );
         Some((*name, text))
+    })
+}
+
+/// Who still relies on the epoch before, whose last deadline is over: each share of it that is left is a part of the key.
+fn unretired<'a>(
+    view: &View,
+    answers: &[(&'a str, &Answer)],
+    now: Timestamp,
+) -> impl Iterator<Item = (&'a str, String)> {
+    let before = view.epoch().saturating_sub(1);
+    answers.iter().filter_map(move |(name, answer)| {
+        let until = Timestamp::from_millis(answer.status.epoch_before_until_millis?)?;
+        let text = format!("{name} has not retired epoch {before}, whose last deadline was {until}: `fairpostctl node retire`");
+        (until <= now).then_some((*name, text))
     })
 }
 

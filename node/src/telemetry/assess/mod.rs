@@ -22,6 +22,7 @@
 mod acknowledged;
 mod alarms;
 mod answer;
+mod earlier;
 
 use std::collections::BTreeMap;
 
@@ -34,6 +35,7 @@ pub use acknowledged::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{Kind, ailment, authority};
 pub(super) use answer::clean;
 pub use answer::{Answer, Probe, explain};
+pub use earlier::{EarlierEpoch, Probed};
 
 const VERSION: u32 = 1;
 /// Roles in which a node's Raft runs and votes in elections.
@@ -52,6 +54,8 @@ pub struct Report {
     pub epoch: u32,
     /// After which time the servers of the next epoch decide what is sealed; none as long as there is none.
     pub next_epoch_from: Option<String>,
+    /// The epochs before it whose servers still decide what was sealed in their time, the latest first.
+    pub earlier_epochs: Vec<EarlierEpoch>,
     pub state: State,
     pub quorum: Members,
     pub leader: Option<String>,
@@ -225,6 +229,7 @@ impl Report {
             name: view.cluster_name(),
             epoch: view.epoch(),
             next_epoch_from: next_epoch(view, &answers).map(|from| from.to_string()),
+            earlier_epochs: Vec::new(),
             state,
             quorum,
             leader,

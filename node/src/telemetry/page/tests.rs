@@ -36,6 +36,7 @@ fn report(state: State, usable: usize, alarms: Vec<String>) -> Report {
         name: Some("post".into()),
         epoch: 0,
         next_epoch_from: None,
+        earlier_epochs: vec![],
         state,
         quorum: Members { members, faults, quorum, majority, usable, running: usable, margin },
         leader: Some("n2".into()),

@@ -16,6 +16,7 @@ const KEYS: usize = 256;
 #[derive(Debug)]
 pub struct Connection {
     number: u64,
+    at_former_address: bool,
     usage: Mutex<Usage>,
     proven: Mutex<VecDeque<KeyId>>,
     cut: AtomicBool,
@@ -36,10 +37,15 @@ struct Usage {
 impl Connection {
     /// A connection that was made now.
     pub fn new() -> Arc<Self> {
+        Self::made(false)
+    }
+
+    pub(super) fn made(at_former_address: bool) -> Arc<Self> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let usage = Usage { open: 0, begun: false, since: Instant::now() };
         Arc::new(Self {
             number: NEXT.fetch_add(1, Ordering::Relaxed),
+            at_former_address,
             usage: Mutex::new(usage),
             proven: Mutex::new(VecDeque::new()),
             cut: AtomicBool::new(false),
@@ -50,6 +56,11 @@ impl Connection {
     /// No other connection of this process has this number.
     pub const fn number(&self) -> u64 {
         self.number
+    }
+
+    /// Whether it came to an address that the server has taken over from another one: see [`Incoming::with_former`](super::Incoming::with_former).
+    pub const fn is_at_former_address(&self) -> bool {
+        self.at_former_address
     }
 
     /// Notes that a request has come. It is under way until what this gives is dropped; a connection with none under

@@ -19,7 +19,7 @@ pub enum Kind {
     /// A member's TLS certificate ends soon, or has.
     Certificate,
     Blamed,
-    /// A member has another view than the trust file.
+    /// A member has another view than the trust file, or something is wrong with the epoch before or after it.
     Epoch,
     /// Clocks differ by more than the skew.
     Clock,

@@ -1,0 +1,137 @@
+//! Earlier epochs: until their last deadline their servers decide what was sealed in their time, so what is wrong with them is wrong with the cluster.
+
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::view::View;
+use serde::Serialize;
+
+use super::alarms::Found;
+use super::{Kind, Members, Probe, Report, State, acknowledged};
+
+/// An earlier epoch whose servers still decide.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct EarlierEpoch {
+    pub epoch: u32,
+    /// Its last deadline.
+    pub until: String,
+    /// None if its servers do not know whoever asks: an operator who came later.
+    pub quorum: Option<Members>,
+}
+
+/// The servers of one epoch, and what they have answered.
+#[derive(Clone, Debug)]
+pub struct Probed {
+    pub view: View,
+    /// Empty if they do not know whoever asks.
+    pub probes: Vec<Probe>,
+}
+
+impl Probed {
+    /// The last deadline of the epoch before, if its servers are still needed: more than `f` say so, and no more than `f` have retired it.
+    pub fn before_until(&self) -> Option<Timestamp> {
+        let faults = self.view.quorum().f();
+        let answers = self.probes.iter().filter_map(|probe| probe.outcome.as_ref().ok());
+        let mut said: Vec<_> = answers.map(|answer| answer.status.epoch_before_until_millis).collect();
+        said.sort_unstable();
+        // None comes first.
+        let alike = said.chunk_by(|one, other| one == other).find(|alike| alike.len() > faults)?;
+        alike.first().copied().flatten().and_then(Timestamp::from_millis)
+    }
+
+    /// Whether this member's server of an earlier view is to be looked after: the member has stayed, answers, and has not retired it.
+    fn keeps(&self, earlier: &View, name: &str) -> bool {
+        let member = earlier.member_by_name(name).map(|(_, member)| member.key_id());
+        let stays =
+            member.and_then(|key| self.view.member_by_key(key)).is_some_and(|(_, own)| own.name == name);
+        let answer =
+            self.probes.iter().find(|probe| probe.name == name).and_then(|probe| probe.outcome.as_ref().ok());
+        stays && answer.is_some_and(|answer| answer.status.epoch_before_until_millis.is_some())
+    }
+}
+
+impl Report {
+    /// What the answers of the newest epoch's servers amount to, with those of the epochs before it, the latest first.
+    pub fn with_earlier(newest: &Probed, earlier: &[Probed], now: Timestamp) -> Self {
+        let mut report = Self::new(&newest.view, &newest.probes, now);
+        let mut found = Vec::new();
+        for (later, earlier) in std::iter::once(newest).chain(earlier).zip(earlier) {
+            let Some(until) = later.before_until().filter(|until| *until > now) else { break };
+            let own = (!earlier.probes.is_empty()).then(|| Self::new(&earlier.view, &earlier.probes, now));
+            let quorum = own.as_ref().map(|own| own.quorum);
+            report.earlier_epochs.push(EarlierEpoch {
+                epoch: earlier.view.epoch(),
+                until: until.to_string(),
+                quorum,
+            });
+            let kept = |name: &str| later.keeps(&earlier.view, name) && newest.keeps(&earlier.view, name);
+            found.extend(own.into_iter().flat_map(|own| own.of_earlier_epoch(until, kept)));
+        }
+        if !found.is_empty() && report.state == State::Fine {
+            report.state = State::Degraded;
+        }
+        report.alarms.extend(found.iter().map(|(.., text)| text.clone()));
+        report.alarm_details.extend(acknowledged::alarms(found, &report.acknowledged));
+        report
+    }
+
+    /// What of this report on an earlier epoch alarms those who look after the newest.
+    fn of_earlier_epoch(self, until: Timestamp, kept: impl Fn(&str) -> bool) -> Vec<Found> {
+        let (epoch, Members { usable, quorum, .. }) = (self.epoch, self.quorum);
+        let stopped = matches!(self.state, State::NoQuorum | State::Unreached).then(|| {
+            let text = format!(
+                "epoch {epoch} decides nothing, and its mails may be accepted until {until}: {usable} of its servers can sign, and it takes {quorum} and a leader"
+            );
+            (Kind::Epoch, None, text)
+        });
+        let alarms = self.alarm_details.into_iter().filter_map(|alarm| {
+            let kind = Kind::parse(alarm.alarm?)?;
+            // A member's servers have one machine and one certificate, of which the newest has told.
+            let is_told = matches!(kind, Kind::Disk | Kind::Certificate | Kind::Clock | Kind::Authority);
+            (!is_told && alarm.member.as_deref().is_none_or(&kept))
+                .then(|| (kind, alarm.member, format!("in epoch {epoch}: {}", alarm.text)))
+        });
+        stopped.into_iter().chain(alarms).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{NOW, answer, down, view, well};
+    use super::*;
+
+    /// The report where the first so many members rely on an epoch before until then, of whose servers these are down.
+    fn report(relying: usize, until_millis: u64, gone: &[usize]) -> Report {
+        let (mut newest, mut before) = (well(), well());
+        for place in 0..relying {
+            answer(&mut newest, place).status.epoch_before_until_millis = Some(until_millis);
+        }
+        gone.iter().for_each(|place| down(&mut before, *place));
+        let [newest, before] = [newest, before].map(|probes| Probed { view: view(), probes });
+        Report::with_earlier(&newest, &[before], NOW)
+    }
+
+    #[test]
+    fn an_earlier_epoch_counts_until_it_retires() {
+        let later = NOW.millis() + 1000;
+        let fine = report(4, later, &[]);
+        assert_eq!((fine.state, fine.earlier_epochs[0].quorum.unwrap().margin), (State::Fine, 1));
+        let ailing = report(4, later, &[1]);
+        assert_eq!(ailing.state, State::Degraded);
+        assert_eq!(ailing.alarms, ["in epoch 0: n2 does not answer: connection refused"]);
+        assert!(report(4, later, &[0, 3]).alarms[0].starts_with("epoch 0 decides nothing"));
+        // n4 has retired it, which hides nothing of the others.
+        assert_eq!(report(3, later, &[3]).state, State::Fine);
+        assert_eq!(report(3, later, &[0, 3]).alarms.len(), 2);
+        // One alone may say anything, and two have ended it.
+        for relying in [1, 2] {
+            let over = report(relying, later, &[0, 1, 2, 3]);
+            assert_eq!((over.state, over.earlier_epochs), (State::Fine, vec![]));
+        }
+    }
+
+    #[test]
+    fn shares_past_their_last_deadline_alarm() {
+        let overdue = report(1, NOW.millis(), &[]);
+        assert_eq!((overdue.state, overdue.alarms.len()), (State::Degraded, 1));
+        assert!(overdue.alarms[0].starts_with("n1 has not retired epoch 0"), "{overdue:?}");
+    }
+}

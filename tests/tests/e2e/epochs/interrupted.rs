@@ -1,0 +1,99 @@
+//! Something comes between a change's new shares and its view: another change, or a restart.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+
+use fairpost_proto::ids::Span;
+use fairpost_tests::{Cluster, Settings, begun, eventually};
+
+use super::{approved, approved_refresh, ends_by, fine, new_shares};
+use crate::loss::ctl;
+
+const MINUTE: Span = Span::from_seconds(60);
+
+async fn cluster() -> Cluster {
+    Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap()
+}
+
+/// Waits until all servers of the next epoch sign, though no operator tells them anything.
+async fn next_epoch_signs(cluster: &Cluster) {
+    let dir = cluster.path().display().to_string();
+    let fetched =
+        async || ctl(0, &["change", "fetch", "--dir", &dir]).await.contains("epoch 1 now").then_some(());
+    eventually("the next epoch", fetched).await.unwrap();
+    fine(&dir).await;
+}
+
+/// What n1's next server keeps of resharings.
+fn kept(cluster: &Cluster) -> Vec<PathBuf> {
+    let files = fs::read_dir(cluster.nodes[0].config.with_file_name("data/epochs/1/data")).unwrap();
+    let files = files.map(|file| file.unwrap().path());
+    files.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("resharing")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_changes_at_once_one_holds() {
+    let folder = tempfile::tempdir().unwrap();
+    fairpost::ca::init(folder.path(), "Next CA", fairpost::now()).unwrap();
+    let authority = folder.path().join("ca.crt").display().to_string();
+    // The second leads to the same view but for its shares, or to another one.
+    for second in [&["key", "refresh"][..], &["authority", "add", &authority]] {
+        let cluster = cluster().await;
+        let first = approved_refresh(&cluster).await;
+        let shares = new_shares(&cluster, &first).await;
+        new_shares(&cluster, &approved(&cluster, second).await).await;
+        assert_eq!(kept(&cluster).len(), 2);
+        ends_by(&cluster, &first, &shares, fairpost::now().plus(MINUTE)).await;
+        next_epoch_signs(&cluster).await;
+        assert_eq!(kept(&cluster), Vec::<PathBuf>::new(), "no share of the other is left");
+
+        let (dir, change) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
+        ctl(1, &["change", "apply", "--dir", &dir, &change.display().to_string()]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newcomer_joins_by_a_later_change() {
+    let mut cluster = cluster().await;
+    let card = cluster.recruit("n5").await.unwrap().display().to_string();
+    new_shares(&cluster, &approved(&cluster, &["member", "add", &card]).await).await;
+    let (dir, change) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
+    ctl(0, &["change", "cancel", "--dir", &dir, &change.display().to_string()]).await;
+    begun(&cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap()).await;
+    fine(&dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_new_share_ever_lies_in_clear() {
+    let mut cluster = cluster().await;
+    let (config, passphrase) = (cluster.nodes[0].config.clone(), cluster.path().join("passphrase"));
+    fs::write(&passphrase, "twelve words").unwrap();
+    fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
+    let (shown, passphrase) = (config.display().to_string(), passphrase.display().to_string());
+    let own = ["--config", &shown, "--passphrase-file", &passphrase];
+    ctl(0, &[&["share", "close", "--keep-open"], &own[..]].concat()).await;
+    let open = [&["share", "open"], &own[..]].concat();
+    let opened = async || {
+        let said = fairpost_tests::run("fairpostctl", &open, b"").await.ok()?;
+        (said.code == Some(0) && String::from_utf8_lossy(&said.out).contains("takes part")).then_some(())
+    };
+
+    let change = approved_refresh(&cluster).await;
+    let (_, open) = tokio::join!(new_shares(&cluster, &change), eventually("an open share", opened));
+    open.unwrap();
+    let [file] = &kept(&cluster)[..] else { panic!("one resharing") };
+    assert!(fs::read(file).unwrap().starts_with(b"age-encryption.org/"));
+
+    // Its next server forgets the passphrase, and waits for it rather than begin in clear.
+    cluster.stop(0).await.unwrap();
+    cluster.launch(0).unwrap();
+    let dir = cluster.path().display().to_string();
+    let applied = ["change", "apply", "--dir", &dir, &format!("{dir}/cluster.change")];
+    ctl(0, &applied).await;
+    let share = config.with_file_name("data/epochs/1/share.toml");
+    assert!(!share.exists());
+    eventually("an open share", opened).await.unwrap();
+    fine(&dir).await;
+    assert!(fs::read_to_string(share).unwrap().contains("encrypted_share"));
+}

@@ -1,0 +1,116 @@
+//! The servers of old epochs retire: their shares go, and nothing else.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use fairpost::client::{Client, Error, Reason};
+use fairpost_node::keys::Passphrase;
+use fairpost_ops::retire::{self, Plan};
+use fairpost_ops::share::read_copy;
+use fairpost_proto::ids::{Protocol, Span};
+use fairpost_tests::stage::patient;
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove};
+
+use super::{HOUR, fine};
+use crate::loss::ctl;
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+/// A copy that the owner makes by the configuration of the first day is one of the newest share.
+async fn copies_the_newest_share(cluster: &Cluster) {
+    let (passphrase, copy) = (cluster.path().join("passphrase"), cluster.path().join("n1.copy"));
+    fs::write(&passphrase, "twelve words").unwrap();
+    fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
+    let config = text(&cluster.nodes[0].config);
+    let made = ctl(0, &["share", "copy", "--config", &config, "--passphrase-file", &text(&passphrase)]).await;
+    fs::write(&copy, made).unwrap();
+    read_copy(&copy, cluster.trust.view(), &Passphrase::new(b"twelve words").unwrap()).unwrap();
+}
+
+/// n1 keeps its share as long as anything speaks against its end. One backup lacks a verdict, and the other is whole.
+async fn retires_not_yet(cluster: &mut Cluster, stale: &Path, whole: &Path) {
+    let path = cluster.nodes[0].config.clone();
+    let (config, stale) = (text(&path), text(stale));
+    let refused = async |code, more: &[&str], says: &str| {
+        let said = ctl(code, &[&["node", "retire", "--config", &config], more].concat()).await;
+        assert!(said.contains(says), "{said}");
+    };
+    refused(1, &["--even-so", "--epoch", "0", &stale], "has to be stopped first").await;
+    cluster.stop(0).await.unwrap();
+    refused(75, &["--epoch", "0", &stale], "may be accepted until").await;
+    refused(1, &["--even-so", "--epoch", "1", &stale], "epoch 0 has not retired yet").await;
+    refused(1, &["--even-so", "--epoch", "0"], "name a folder").await;
+    refused(1, &["--even-so", "--epoch", "0", &stale], "of the verdicts of n1").await;
+    // When its time is over, nobody has to insist.
+    let plan = Plan { config: &path, epoch: 0, backup: Some(whole), even_so: false, dry_run: true };
+    let later = fairpost::now().plus(Span::from_seconds(91 * 86_400));
+    let tried = Box::pin(retire::retire(&plan, later, &|_, _, _| ())).await;
+    assert!(matches!(tried, Ok(_) | Err(retire::Error::Stale { .. })), "{tried:?}");
+    assert!(path.with_file_name("share.toml").exists());
+    cluster.launch(0).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_epoch_retires_and_takes_nothing_along() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let (people, first) = (People::new(&cluster).unwrap(), cluster.trust.clone());
+    let (dir, first_file) = (text(&cluster.path()), cluster.path().join("first.trust"));
+    fs::copy(cluster.path().join("cluster.trust"), &first_file).unwrap();
+    let (key, first_file) = (format!("{dir}/operator/operator.key"), text(&first_file));
+    let first_day = ["--cluster", &first_file, "--operator", &key, "--timeout", "20"];
+    // Each time one that has not heard of any change.
+    let client = || Client::new(first.clone(), patient(0)).unwrap();
+    let seal = || people.seal_for(&first, Protocol::Cmp2, HOUR).unwrap();
+    let (mut early, mut late, mut never) = (seal(), seal(), seal());
+    open(&client(), &people, &mut early).await.unwrap();
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    fine(&dir).await;
+    copies_the_newest_share(&cluster).await;
+
+    // The nightly backup goes on with both epochs, by the trust file that it has always had.
+    let [stale, whole, newer] = ["stale", "whole", "newer"].map(|name| cluster.path().join(name));
+    let save = async |folder: &Path| {
+        ctl(0, &[&["backup", "save", "--node", "n1", &text(folder)], &first_day[..]].concat()).await
+    };
+    let saved = save(&stale).await;
+    assert!(saved.contains("of epoch 0") && saved.contains("of epoch 1"), "{saved}");
+    open(&client(), &people, &mut late).await.unwrap();
+    let longer = async || (!save(&whole).await.contains("of epoch 0 from n1, 1 in all")).then_some(());
+    eventually("a backup with the late mail", longer).await.unwrap();
+    Box::pin(retires_not_yet(&mut cluster, &stale, &whole)).await;
+
+    for server in 0..4 {
+        cluster.retire(server, 0, &whole).await.unwrap();
+        assert!(!cluster.nodes[server].config.with_file_name("share.toml").exists());
+    }
+    fine(&dir).await;
+    let refused = open(&client(), &people, &mut never).await.unwrap_err();
+    assert!(
+        matches!(refused.downcast_ref(), Some(Error::Rejected(why)) if why.reason == Reason::Other("EPOCH_OVER".into())),
+        "{refused}"
+    );
+    let config = text(&cluster.nodes[0].config);
+    assert!(ctl(0, &["config", "validate", "--config", &config]).await.contains("epochs/1"));
+    ctl(0, &["cert", "renew", "--config", &config]).await;
+    // Whoever means the old servers does not get the new ones.
+    let status = ctl(75, &[&["status"], &first_day[..]].concat()).await;
+    assert!(status.contains("has retired: `fairpostctl change fetch`"), "{status}");
+
+    // The next epoch goes the same way, by a backup that has nothing of the first.
+    let mut second = seal();
+    open(&client(), &people, &mut second).await.unwrap();
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    fine(&dir).await;
+    assert!(!save(&newer).await.contains("of epoch 0"));
+    for server in 0..4 {
+        cluster.retire(server, 1, &newer).await.unwrap();
+    }
+    fine(&dir).await;
+    for (sealed, epoch) in [(&mut early, 0), (&mut late, 0), (&mut second, 1), (&mut seal(), 2)] {
+        assert_eq!(open(&client(), &people, sealed).await.unwrap(), mail());
+        assert_eq!(prove(&client(), &people, sealed).await.unwrap().epoch, epoch);
+    }
+}
