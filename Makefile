@@ -12,7 +12,7 @@ help:
 	@echo "make test    all tests, as root: some have hosts and disks of their own"
 	@echo "make build   all programs, in $(TARGET)/debug"
 	@echo "make lint    formatting, clippy, licenses, duplicates, and who may name which library"
-	@echo "make bench   how fast it is, beside its bound, beside etcd and as it grows: writes docs/performance.md; takes about 13 minutes"
+	@echo "make bench   how fast it is, beside its bound, beside etcd and as it grows: writes docs/performance.md; takes about 20 minutes"
 	@echo "make deb     the Debian package, in target/debian"
 	@echo "make docs    the API documentation, in $(TARGET)/doc"
 
@@ -42,8 +42,9 @@ lint: setup
 # Alone on the machine, please. What is measured is what ships: the release profile.
 bench: setup
 	tools/setup bench
-	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill
+	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example changes
 	tools/bench
+	$(TARGET)/release/examples/changes docs/performance.md
 
 docs: setup
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps

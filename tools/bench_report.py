@@ -177,7 +177,7 @@ def page(results: Results) -> str:
     stored = (large["disk_bytes"] - small["disk_bytes"]) / (large["exchanges"] - small["exchanges"])
     return f"""# How fast it is
 
-`make bench` measures all but the [mail gateway](#mail-gateway) in about 13 minutes and writes this page: don't edit it. Version {results["version"]}, beside etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios say more than the numbers.
+`make bench` measures all but the [mail gateway](#mail-gateway) in about 20 minutes and writes this page: don't edit it. Version {results["version"]}, beside etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios say more than the numbers.
 
 ![Rate and latency by the number of clients](performance.svg)
 
@@ -210,9 +210,9 @@ An exchange takes **{stored:.0f} bytes** on the disk of each server, with all ev
 def write(results: Results, folder: pathlib.Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / "performance.md"
-    # The last section is tools/bench_gateway.py's.
-    _, heading, gateway = (path.read_text() if path.exists() else "").partition("\n## Mail gateway\n")
-    path.write_text(page(results) + heading + gateway)
+    # The last sections are those of tests/examples/changes.rs and tools/bench_gateway.py.
+    _, heading, others = (path.read_text() if path.exists() else "").partition("\n## Changes and backups\n")
+    path.write_text(page(results) + heading + others)
     (folder / "performance.svg").write_text(plot(results))
 
 
