@@ -93,6 +93,14 @@ pub enum Error {
         /// The other one.
         found: Digest,
     },
+    /// The trust file has the epoch to which the change leads.
+    #[error(
+        "epoch {epoch} has begun already, by this change or by another: `fairpostctl status` shows how the cluster is"
+    )]
+    Begun {
+        /// The epoch.
+        epoch: u32,
+    },
     /// What a server was asked with has no new shares.
     #[error(transparent)]
     Shares(#[from] NewSharesError),
@@ -166,6 +174,9 @@ pub async fn apply(
     mut tell: impl FnMut(&str),
 ) -> Result<Applied, Error> {
     let change = plan.change.agreed(plan.trust)?;
+    if change.epoch() <= plan.trust.view().epoch() {
+        return Err(Error::Begun { epoch: change.epoch() });
+    }
     let lost = change.loss().is_some();
     let before = if lost { &[][..] } else { plan.trust.view().members() };
     let (old, new) = (connect(before, operator)?, connect(change.next().members(), operator)?);

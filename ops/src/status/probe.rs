@@ -39,7 +39,7 @@ pub async fn survey(cluster: &Cluster) -> Result<Report, Stranger> {
 pub async fn probe_epochs(cluster: &Cluster) -> Result<(Probed, Vec<Probed>), Stranger> {
     let newest = Probed { view: cluster.view().clone(), probes: probe(cluster).await? };
     let needed =
-        |later: &Probed| later.before_until().and_then(|_| cluster.at(later.view.epoch().checked_sub(1)?));
+        |later: &Probed| cluster.at(later.view.epoch().checked_sub(1).filter(|_| later.may_need_before())?);
     let mut earlier = Vec::new();
     while let Some(before) = needed(earlier.last().unwrap_or(&newest)) {
         earlier

@@ -26,15 +26,27 @@ pub struct Probed {
 }
 
 impl Probed {
-    /// The last deadline of the epoch before, if its servers are still needed: more than `f` say so, and no more than `f` have retired it.
-    pub fn before_until(&self) -> Option<Timestamp> {
-        let faults = self.view.quorum().f();
+    /// Whether the servers of the epoch before may still be needed: somebody says so, and no more than `f` have retired it.
+    pub fn may_need_before(&self) -> bool {
+        let said = self.said_of_before();
+        let retired = said.iter().filter(|until| until.is_none()).count();
+        retired < said.len() && retired <= self.view.quorum().f()
+    }
+
+    /// The last deadline of the epoch before, if more than `f` say that as well.
+    fn before_until(&self) -> Option<Timestamp> {
+        let said = self.said_of_before();
+        let alike =
+            said.chunk_by(|one, other| one == other).find(|alike| alike.len() > self.view.quorum().f())?;
+        alike.first().copied().flatten().and_then(Timestamp::from_millis)
+    }
+
+    /// In order, so those who have retired it come first.
+    fn said_of_before(&self) -> Vec<Option<u64>> {
         let answers = self.probes.iter().filter_map(|probe| probe.outcome.as_ref().ok());
         let mut said: Vec<_> = answers.map(|answer| answer.status.epoch_before_until_millis).collect();
         said.sort_unstable();
-        // None comes first.
-        let alike = said.chunk_by(|one, other| one == other).find(|alike| alike.len() > faults)?;
-        alike.first().copied().flatten().and_then(Timestamp::from_millis)
+        said
     }
 
     /// Whether this member's server of an earlier view is to be looked after: the member has stayed, answers, and has not retired it.
@@ -126,6 +138,15 @@ mod tests {
             let over = report(relying, later, &[0, 1, 2, 3]);
             assert_eq!((over.state, over.earlier_epochs), (State::Fine, vec![]));
         }
+    }
+
+    #[test]
+    fn one_last_server_names_the_epoch_before() {
+        let mut probed = Probed { view: view(), probes: well() };
+        answer(&mut probed.probes, 0).status.epoch_before_until_millis = Some(NOW.millis());
+        assert!(!probed.may_need_before(), "three have retired it");
+        (1..4).for_each(|place| down(&mut probed.probes, place));
+        assert!(probed.may_need_before(), "a backup must not leave it out in silence");
     }
 
     #[test]
