@@ -350,7 +350,14 @@ async fn reshare(
         public_file::write(plan.log, &bytes).map_err(io)?;
         let asked = servers.iter().map(|server| {
             let (mut client, transcript) = (server.epochs.clone(), bytes.clone());
-            async move { client.reshare(timed(ReshareRequest { transcript })).await }
+            async move {
+                let said = client.reshare(timed(ReshareRequest { transcript })).await;
+                // A new server that was started late has not been given the change.
+                if said.as_ref().is_err_and(|status| status.code() == Code::FailedPrecondition) {
+                    prepare(plan, &[], std::slice::from_ref(server)).await;
+                }
+                said
+            }
         });
         let (mut waiting, mut further) = (Vec::new(), false);
         for (server, answer) in servers.iter().zip(join_all(asked).await) {

@@ -328,12 +328,15 @@ async fn a_silent_newcomer_is_named_and_replaced() {
 }
 
 /// Leads a change as far as its new shares.
-async fn new_shares(cluster: &Cluster, change: &ApprovedChange) -> NewShares {
+fn new_shares(cluster: &Cluster, change: &ApprovedChange) -> impl Future<Output = NewShares> + use<> {
     let key = cluster.path().join("operator/operator.key");
     let (key, operator) = (operator::read_key(&key).unwrap(), Operator::open(&key).unwrap());
-    let log = cluster.path().join("cluster.resharing");
-    let plan = Plan { trust: &cluster.trust, change, log: &log, timeout: Duration::from_secs(150) };
-    Box::pin(change::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
+    let (trust, change, log) =
+        (cluster.trust.clone(), change.clone(), cluster.path().join("cluster.resharing"));
+    Box::pin(async move {
+        let plan = Plan { trust: &trust, change: &change, log: &log, timeout: Duration::from_secs(150) };
+        Box::pin(change::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
+    })
 }
 
 /// Has the first server sign that its epoch ends so. Nobody leads the change any further.

@@ -54,10 +54,19 @@ async fn of_two_changes_at_once_one_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newcomer_joins_by_a_later_change() {
+async fn a_late_newcomer_joins_by_a_later_change() {
     let mut cluster = cluster().await;
     let card = cluster.recruit("n5").await.unwrap().display().to_string();
-    new_shares(&cluster, &approved(&cluster, &["member", "add", &card]).await).await;
+    let first = approved(&cluster, &["member", "add", &card]).await;
+    // It is started only once the change waits for it.
+    cluster.kill(4).unwrap();
+    let log = cluster.path().join("cluster.resharing");
+    let shares = new_shares(&cluster, &first);
+    let late = async {
+        eventually("the resharing", async || log.exists().then_some(())).await.unwrap();
+        cluster.launch(4).unwrap();
+    };
+    tokio::join!(shares, late);
     let (dir, change) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     ctl(0, &["change", "cancel", "--dir", &dir, &change.display().to_string()]).await;
     begun(&cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap()).await;
@@ -71,7 +80,7 @@ async fn no_new_share_ever_lies_in_clear() {
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let (shown, passphrase) = (config.display().to_string(), passphrase.display().to_string());
-    let own = ["--config", &shown, "--passphrase-file", &passphrase];
+    let own = ["--config", &shown, "--timeout", "60", "--passphrase-file", &passphrase];
     ctl(0, &[&["share", "close", "--keep-open"], &own[..]].concat()).await;
     let open = [&["share", "open"], &own[..]].concat();
     let opened = async || {

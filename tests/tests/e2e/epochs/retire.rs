@@ -6,6 +6,7 @@ use std::path::Path;
 
 use fairpost::client::{Client, Error, Reason};
 use fairpost_node::keys::Passphrase;
+use fairpost_ops::backup::parts;
 use fairpost_ops::retire::{self, Plan};
 use fairpost_ops::share::read_copy;
 use fairpost_proto::ids::{Protocol, Span};
@@ -78,7 +79,12 @@ async fn an_epoch_retires_and_takes_nothing_along() {
     let saved = save(&stale).await;
     assert!(saved.contains("of epoch 0") && saved.contains("of epoch 1"), "{saved}");
     open(&client(), &people, &mut late).await.unwrap();
-    let longer = async || (!save(&whole).await.contains("of epoch 0 from n1, 1 in all")).then_some(());
+    let leaves =
+        |folder| parts(folder).unwrap().into_iter().rfind(|part| part.header.epoch == 0).unwrap().header.size;
+    let longer = async || {
+        save(&whole).await;
+        (leaves(&whole) > leaves(&stale)).then_some(())
+    };
     eventually("a backup with the late mail", longer).await.unwrap();
     Box::pin(retires_not_yet(&mut cluster, &stale, &whole)).await;
 
