@@ -9,7 +9,7 @@
 //!    After a loss the servers of the next epoch sign it, and the approved change says when it begins.
 //! 4. All are told: the next epoch's servers begin, and the others have them answer for what is created from then on.
 //!
-//! It can be run again at any time, on any machine, and goes on: the log lies beside the change, and servers say the same again. Once one of them has signed,
+//! Until it is done it can be run again, on any machine, and goes on: the log lies beside the change, and servers say the same again. Once one of them has signed,
 //! they bring the change to its end themselves ([`fairpost_node::epochs::member`]).
 
 use std::fs;

@@ -85,7 +85,7 @@ pub(crate) enum Change {
     #[command(after_help = "Example:\n  \
         fairpostctl change apply --cluster cluster.trust --operator ada.key cluster.change\n\n\
         New servers must run, and as many of this epoch as decide. The old epoch serves on \
-        meanwhile, and afterwards for what was sent before. It can be run again at any time, and goes on where it was. Exit codes: 0 done, 1 it can't be \
+        meanwhile, and afterwards for what was sent before. Until it is done it can be run again, and goes on where it was. Exit codes: 0 done, 1 it can't be \
         applied, 64 wrong usage, 75 it waits for somebody.")]
     Apply {
         #[command(flatten)]
