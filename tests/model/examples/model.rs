@@ -1,7 +1,7 @@
 //! Runs through the model of the release protocol by hand, and prints and draws what breaks without each rule:
 //!
-//!     cargo run -p fairpost-tests --example model -- --rounds 3 --reduced --must 0 --must 1
-//!     cargo run -p fairpost-tests --example model -- --draw target/traces
+//!     cargo run -p fairpost-model --example model -- --rounds 3 --reduced --must 0 --must 1
+//!     cargo run -p fairpost-model --example model -- --draw target/traces
 
 #![allow(
     clippy::unwrap_used,
@@ -11,7 +11,7 @@
 )]
 #![allow(dead_code, reason = "the tests use the rest")]
 
-#[path = "../../tests/model/machine/mod.rs"]
+#[path = "../tests/model/machine/mod.rs"]
 mod machine;
 
 use std::path::Path;
