@@ -238,6 +238,7 @@ RULES = {
     "entry.json": ("entry", "entry"),
     "epoch.json": ("starts", "epoch-starts"),
     "era.json": ("start", "era-start"),
+    "escrow.json": ("escrow", "escrow"),
     "evidence.json": ("nro", "nro"),
     "genesis.json": ("genesis", "genesis"),
     "grant.json": ("grant", "grant"),

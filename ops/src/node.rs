@@ -29,7 +29,7 @@ use ed25519_dalek::SigningKey;
 use fairpost::saved;
 use fairpost_api::tls::{Credentials, Target};
 use fairpost_node::config::{self, Config};
-use fairpost_node::keys::{ShareFile, read_passphrase, write_private};
+use fairpost_node::keys::{CopyKey, ShareFile, read_passphrase, write_private};
 use fairpost_proto::armor;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -83,8 +83,10 @@ pub enum Joins {
         trust: PathBuf,
         /// The sealed copy of its identity and share.
         copy: PathBuf,
-        /// The copy's passphrase.
-        passphrase: PathBuf,
+        /// The copy's passphrase; none if it is under the operators' keys.
+        passphrase: Option<PathBuf>,
+        /// The operators' parts of its key.
+        key_parts: Vec<PathBuf>,
     },
 }
 
@@ -182,10 +184,14 @@ impl Before {
                 let member = Some((operator::read_key(&config.identity)?, Share::File(share)));
                 Ok(Self { trust: fairpost::trust::load(&config.trust)?, member })
             }
-            Joins::Restored { trust, copy, passphrase } => {
+            Joins::Restored { trust, copy, passphrase, key_parts } => {
                 let trust = fairpost::trust::load(trust)?;
-                let copy = share::read_copy(copy, trust.view(), &read_passphrase(passphrase)?);
-                let (identity, share) = copy.map_err(Box::new)?;
+                let passphrase = passphrase.as_deref().map(read_passphrase).transpose()?;
+                let parts: Result<Vec<_>, _> =
+                    key_parts.iter().map(|path| share::read_key_part(path)).collect();
+                let parts = parts.map_err(Box::new)?;
+                let key = passphrase.as_ref().map_or(CopyKey::Parts(&parts), CopyKey::Passphrase);
+                let (identity, share) = share::read_copy(copy, trust.view(), key).map_err(Box::new)?;
                 Ok(Self { trust, member: Some((identity, Share::Copied(share))) })
             }
         }

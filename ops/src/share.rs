@@ -16,13 +16,15 @@ use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{CloseShareRequest, OpenOldShareRequest, OpenShareRequest};
 use fairpost_node::config::Config;
 use fairpost_node::epochs::joining::{self, Due};
-use fairpost_node::keys::{self, KeySource as _, Passphrase, ShareCopy, ShareFile, share_copy};
+use fairpost_node::keys::{self, CopyKey, KeySource as _, Passphrase, ShareCopy, ShareFile, share_copy};
 use fairpost_proto::armor;
+use fairpost_proto::escrow::KeyPart;
 use fairpost_proto::threshold::KeyShare;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::{Member, View};
 use tonic::Code;
 use tonic::transport::Channel;
+use zeroize::Zeroizing;
 
 use crate::cluster::admin;
 use crate::operator::{self, Operator};
@@ -52,8 +54,8 @@ pub enum Error {
     /// The node's identity key.
     #[error(transparent)]
     Key(#[from] operator::Error),
-    /// A file is no copy of a share.
-    #[error("{path}: expected the copy of a share: {source}")]
+    /// A file is no copy of a share, or no key part.
+    #[error("{path}: {source}")]
     NoCopy {
         /// The file.
         path: PathBuf,
@@ -245,21 +247,20 @@ impl Here {
     pub fn decrypt(&self, passphrase: &Passphrase) -> Result<(), Error> {
         Ok(ShareFile::decrypt(&self.config.share, self.trust.view(), &self.config.name, passphrase)?)
     }
-}
 
-impl Here {
-    /// A copy of the identity and the share, encrypted with this passphrase, which also opens the share where that is encrypted.
+    /// A copy of the identity and the share: under this passphrase, or for the operators. The passphrase also opens the share where that is encrypted.
     ///
     /// # Errors
     ///
     /// If the files can't be used, or the passphrase is another one.
-    pub fn copy(&self, passphrase: &Passphrase) -> Result<String, Error> {
+    pub fn copy(&self, passphrase: Option<&Passphrase>, for_operators: bool) -> Result<String, Error> {
         let share = ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
-        share.unlock(Some(passphrase))?;
+        share.unlock(passphrase)?;
         let share = share.share().ok_or(keys::Error::NoShare)?;
         let identity = operator::read_key(&self.config.identity)?;
-        let copy = ShareCopy::new(self.trust.view(), &identity, &share, passphrase)
-            .map_err(|source| Error::Copy { path: self.config.share.clone(), source })?;
+        let copy =
+            ShareCopy::new(self.trust.view(), &identity, &share, passphrase.filter(|_| !for_operators))
+                .map_err(|source| Error::Copy { path: self.config.share.clone(), source })?;
         Ok(armor::encode(share_copy::LABEL, &copy.to_bytes()))
     }
 }
@@ -268,14 +269,49 @@ impl Here {
 ///
 /// # Errors
 ///
-/// If the copy is of another cluster or epoch, or the passphrase another one.
-pub fn read_copy(path: &Path, view: &View, passphrase: &Passphrase) -> Result<(SigningKey, KeyShare), Error> {
-    let io = |source| keys::Error::Io { path: path.to_owned(), source };
-    let bytes = std::fs::read(path).map_err(io)?;
-    let bytes = armor::decode(share_copy::LABEL, &armor::text(&bytes));
-    let bytes = bytes.map_err(|source| Error::NoCopy { path: path.to_owned(), source })?;
-    let opened = ShareCopy::parse(&bytes).and_then(|copy| copy.open(view, passphrase));
-    opened.map_err(|source| Error::Copy { path: path.to_owned(), source })
+/// If the copy is of another cluster or epoch, or the key another one.
+pub fn read_copy(path: &Path, view: &View, key: CopyKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
+    with_copy(path, |copy| copy.open(view, key))
+}
+
+/// Writes an operator's part of a copy's key to a file of mode 0600. Gives the member whose copy it is.
+///
+/// # Errors
+///
+/// If the copy is not for this operator, or the file can't be written.
+pub fn write_key_part<'v>(
+    copy: &Path,
+    view: &'v View,
+    operator: &SigningKey,
+    out: &Path,
+) -> Result<&'v Member, Error> {
+    let (part, member) = with_copy(copy, |copy| copy.key_part(view, operator))?;
+    keys::write_private(out, &Zeroizing::new(armor::encode(share_copy::PART_LABEL, &part.to_bytes())))?;
+    Ok(member)
+}
+
+/// The key part in this file.
+///
+/// # Errors
+///
+/// If there is none.
+pub fn read_key_part(path: &Path) -> Result<KeyPart, Error> {
+    let part = KeyPart::parse(&unarmored(path, share_copy::PART_LABEL)?);
+    part.map_err(|source| Error::Copy { path: path.to_owned(), source: source.into() })
+}
+
+fn with_copy<T>(
+    path: &Path,
+    work: impl FnOnce(ShareCopy) -> Result<T, share_copy::Error>,
+) -> Result<T, Error> {
+    let done = ShareCopy::parse(&unarmored(path, share_copy::LABEL)?).and_then(work);
+    done.map_err(|source| Error::Copy { path: path.to_owned(), source })
+}
+
+fn unarmored(path: &Path, label: &'static str) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let file = std::fs::read(path).map_err(|source| keys::Error::Io { path: path.to_owned(), source })?;
+    let bytes = armor::decode(label, &armor::secret_text(&Zeroizing::new(file)));
+    bytes.map(Zeroizing::new).map_err(|source| Error::NoCopy { path: path.to_owned(), source })
 }
 
 /// The member, where its own machine reaches it.

@@ -15,6 +15,7 @@ pub mod cose;
 pub mod entry;
 pub mod epoch;
 pub mod era;
+pub mod escrow;
 pub mod evidence;
 pub mod evidence_log;
 pub mod grant;

@@ -20,7 +20,7 @@ pub use data_folder::expect_data;
 pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
 pub use secret_file::{read_passphrase, read_private, write_private};
-pub use share_copy::ShareCopy;
+pub use share_copy::{CopyKey, ShareCopy};
 pub use share_file::{Error, ShareFile};
 pub(crate) use tls_file::load_credentials;
 pub use tls_file::{TlsError, TlsFile};

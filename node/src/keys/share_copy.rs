@@ -1,8 +1,9 @@
-//! A member's share and identity under a passphrase, to be kept away from its server.
+//! A member's share and identity under a passphrase or the operators' keys, to be kept away from its server.
 //!
 //! # Specification
 //!
-//! `share-copy` in fairpost.cddl. What is encrypted is the identity key and the share, 32 bytes each, as an age file for one passphrase.
+//! `share-copy` in fairpost.cddl. What is encrypted is the identity key and the share, 32 bytes each, as an age file for one passphrase, or an
+//! [`Escrow`].
 //!
 //! # Guarantees
 //!
@@ -12,10 +13,12 @@
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::chain::key_id;
+use fairpost_proto::escrow::{self, Escrow, KeyPart};
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::threshold::KeyShare;
-use fairpost_proto::view::View;
+use fairpost_proto::view::{Member, View};
 use fairpost_proto::vote;
+use rand::rngs::OsRng;
 use zeroize::Zeroizing;
 
 use super::passphrase::{self, Passphrase};
@@ -23,6 +26,8 @@ use super::passphrase::{self, Passphrase};
 const TAG: &str = "fairpost/share-copy/v1";
 /// What stands in the first line of the file.
 pub const LABEL: &str = "FAIRPOST SHARE COPY";
+/// The same of an operator's part of a copy's key.
+pub const PART_LABEL: &str = "FAIRPOST KEY PART";
 
 /// Why a copy is of no use.
 #[derive(Debug, thiserror::Error)]
@@ -37,8 +42,24 @@ pub enum Error {
     Epoch { expected: u32, found: u32 },
     #[error(transparent)]
     Passphrase(#[from] passphrase::Error),
+    #[error(transparent)]
+    Escrow(#[from] escrow::Error),
+    #[error("the copy is under a passphrase, and operators' keys don't open it")]
+    UnderPassphrase,
+    #[error(
+        "the copy is under the operators' keys, and no passphrase opens it: each runs `fairpostctl share key-part`"
+    )]
+    UnderOperators,
     #[error("the copy does not have the identity and the share of a member")]
     Content,
+}
+
+/// What opens a copy.
+#[derive(Clone, Copy)]
+pub enum CopyKey<'a> {
+    Passphrase(&'a Passphrase),
+    /// Those of as many operators as have to agree on a change.
+    Parts(&'a [KeyPart]),
 }
 
 /// A copy, still encrypted.
@@ -49,7 +70,7 @@ pub struct ShareCopy {
 }
 
 impl ShareCopy {
-    /// Of this identity and this share, in the epoch of this view.
+    /// Of this identity and this share, in the epoch of this view; without a passphrase, for the view's operators.
     ///
     /// # Errors
     ///
@@ -58,12 +79,15 @@ impl ShareCopy {
         view: &View,
         identity: &SigningKey,
         share: &KeyShare,
-        passphrase: &Passphrase,
+        passphrase: Option<&Passphrase>,
     ) -> Result<Self, Error> {
-        let mut secret = Zeroizing::new(identity.to_bytes().to_vec());
-        secret.reserve_exact(32);
-        secret.extend_from_slice(share.to_bytes().as_slice());
-        Ok(Self { cluster: view.cluster(), epoch: view.epoch(), encrypted: passphrase.encrypt(&secret)? })
+        let secret = Zeroizing::new([identity.as_bytes().as_slice(), share.to_bytes().as_slice()].concat());
+        let (member, _) = view.member_by_key(key_id(&identity.verifying_key())).ok_or(Error::Content)?;
+        let encrypted = match passphrase {
+            Some(passphrase) => passphrase.encrypt(&secret)?,
+            None => Escrow::seal(view, member, &secret, &mut OsRng)?.to_bytes(),
+        };
+        Ok(Self { cluster: view.cluster(), epoch: view.epoch(), encrypted })
     }
 
     /// Its one encoding.
@@ -93,19 +117,46 @@ impl ShareCopy {
         Ok(Self { cluster, epoch, encrypted })
     }
 
-    /// The identity and the share of a member of this view.
-    ///
-    /// # Errors
-    ///
-    /// If the passphrase is another one, or the copy is of another cluster or epoch.
-    pub fn open(&self, view: &View, passphrase: &Passphrase) -> Result<(SigningKey, KeyShare), Error> {
+    /// Its escrow, if it is of this view; none if it is under a passphrase.
+    fn escrow(&self, view: &View) -> Result<Option<Escrow>, Error> {
         if self.cluster != view.cluster() {
             return Err(Error::Cluster { expected: view.cluster(), found: self.cluster });
         }
         if self.epoch != view.epoch() {
             return Err(Error::Epoch { expected: view.epoch(), found: self.epoch });
         }
-        let secret = passphrase.decrypt(&self.encrypted)?;
+        Ok((!Passphrase::is_encrypted(&self.encrypted))
+            .then(|| Escrow::parse(&self.encrypted))
+            .transpose()?)
+    }
+
+    /// This operator's part of the copy's key, and the member whose copy it is.
+    ///
+    /// # Errors
+    ///
+    /// If that is no operator, or the copy is under a passphrase, or of another cluster or epoch.
+    pub fn key_part<'v>(
+        &self,
+        view: &'v View,
+        operator: &SigningKey,
+    ) -> Result<(KeyPart, &'v Member), Error> {
+        let escrow = self.escrow(view)?.ok_or(Error::UnderPassphrase)?;
+        let member = view.members().get(usize::from(escrow.member())).ok_or(Error::Content)?;
+        Ok((escrow.part(view, operator)?, member))
+    }
+
+    /// The identity and the share of a member of this view.
+    ///
+    /// # Errors
+    ///
+    /// If the key is another one, or the copy is of another cluster or epoch.
+    pub fn open(&self, view: &View, key: CopyKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
+        let secret = match (self.escrow(view)?, key) {
+            (None, CopyKey::Passphrase(passphrase)) => passphrase.decrypt(&self.encrypted)?,
+            (None, CopyKey::Parts(_)) => return Err(Error::UnderPassphrase),
+            (Some(_), CopyKey::Passphrase(_)) => return Err(Error::UnderOperators),
+            (Some(escrow), CopyKey::Parts(parts)) => escrow.open(view, parts)?,
+        };
         let (identity, share) = secret.split_first_chunk::<32>().ok_or(Error::Content)?;
         let identity = SigningKey::from_bytes(identity);
         let share = share.try_into().ok().and_then(|share| KeyShare::from_bytes(share).ok());
@@ -126,23 +177,24 @@ mod tests {
     #[test]
     fn a_copy_opens_for_its_own_epoch() {
         let (world, right) = (World::new(), Passphrase::new(b"right").unwrap());
-        let copy = ShareCopy::new(&world.view, &world.identities[1], &world.shares[1], &right).unwrap();
+        let copy = ShareCopy::new(&world.view, &world.identities[1], &world.shares[1], Some(&right)).unwrap();
         let text = armor::encode(LABEL, &copy.to_bytes());
         let read = |text: &str| ShareCopy::parse(&armor::decode(LABEL, text).unwrap());
-        let (identity, share) = read(&text).unwrap().open(&world.view, &right).unwrap();
+        let (identity, share) = read(&text).unwrap().open(&world.view, CopyKey::Passphrase(&right)).unwrap();
         assert_eq!(identity.to_bytes(), world.identities[1].to_bytes());
         assert_eq!(*share.to_bytes(), *world.shares[1].to_bytes());
 
         let wrong = Passphrase::new(b"wrong").unwrap();
         let refused = |copy: ShareCopy, passphrase| {
-            copy.open(&world.view, passphrase).map(drop).unwrap_err().to_string()
+            copy.open(&world.view, CopyKey::Passphrase(passphrase)).map(drop).unwrap_err().to_string()
         };
         assert!(refused(read(&text).unwrap(), &wrong).contains("not the right one"));
         let later = ShareCopy { epoch: 1, ..read(&text).unwrap() };
         assert!(refused(later, &right).contains("of epoch 1, and the cluster's newest is 0"));
         let other = ShareCopy { cluster: ClusterId::new([9; 32]), ..read(&text).unwrap() };
         assert!(refused(other, &right).contains("of cluster 0909"));
-        let mixed = ShareCopy::new(&world.view, &world.identities[1], &world.shares[2], &right).unwrap();
+        let mixed =
+            ShareCopy::new(&world.view, &world.identities[1], &world.shares[2], Some(&right)).unwrap();
         assert!(refused(mixed, &right).contains("does not have"));
         let bytes = copy.to_bytes();
         assert!(ShareCopy::parse(&bytes[..bytes.len() - 1]).is_err());

@@ -48,11 +48,14 @@ pub(crate) enum Node {
         #[arg(long, value_name = "FILE")]
         after: Option<PathBuf>,
         /// The copy of a member whose server is lost (`fairpostctl share copy`): it keeps its identity key, and deals its share on.
-        #[arg(long, value_name = "FILE", requires_all = ["joins", "passphrase_file"])]
+        #[arg(long, value_name = "FILE", requires_all = ["joins", "copy_key"])]
         copy: Option<PathBuf>,
         /// A file of mode 0600 with the copy's passphrase.
-        #[arg(long, value_name = "FILE", requires = "copy")]
+        #[arg(long, value_name = "FILE", requires = "copy", group = "copy_key")]
         passphrase_file: Option<PathBuf>,
+        /// An operator's part of the copy's key (`fairpostctl share key-part`): once for each operator that has to agree.
+        #[arg(long, value_name = "FILE", requires = "copy", group = "copy_key")]
+        key_part: Vec<PathBuf>,
     },
     /// End an epoch on this machine: the next server takes over what it decided, and its share is destroyed.
     #[command(after_help = "Example:\n  \
@@ -81,11 +84,25 @@ pub(crate) enum Node {
 impl Verb for Node {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
-            Self::Init { dir: folder, name, address, listen, state, joins, after, copy, passphrase_file } => {
-                let joins = match (joins, copy.zip(passphrase_file)) {
-                    (Some(trust), Some((copy, passphrase))) => {
-                        Some(Joins::Restored { trust, copy, passphrase })
-                    }
+            Self::Init {
+                dir: folder,
+                name,
+                address,
+                listen,
+                state,
+                joins,
+                after,
+                copy,
+                passphrase_file,
+                key_part,
+            } => {
+                let joins = match (joins, copy) {
+                    (Some(trust), Some(copy)) => Some(Joins::Restored {
+                        trust,
+                        copy,
+                        passphrase: passphrase_file,
+                        key_parts: key_part,
+                    }),
                     (joins, _) => joins.map(Joins::New).or(after.map(Joins::Stays)),
                 };
                 init(&Options { folder, name, address, listen, state }, joins.as_ref())?;

@@ -11,13 +11,13 @@ use anyhow::bail;
 use clap::{Args, Parser};
 use fairpost::interrupt;
 use fairpost_node::keys::{Passphrase, read_passphrase};
-use fairpost_ops::lineage;
-use fairpost_ops::share::{Door, Here};
+use fairpost_ops::share::{self, Door, Here};
+use fairpost_ops::{lineage, operator, settings};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use crate::Verb;
-use crate::shared::{Failure, INTERRUPTED, OneNode, block_on, print, runtime};
+use crate::shared::{Failure, Files, INTERRUPTED, OneNode, block_on, print, runtime};
 
 /// The longest passphrase that is read, with the end of its line.
 const PASSPHRASE: u64 = 1026;
@@ -58,10 +58,11 @@ pub(crate) enum Share {
         keep_open: bool,
     },
     /// Make an encrypted copy of a server's share and identity, to be kept away from the server: if its disk dies, the next change takes it from there.
-    #[command(after_help = "Example:\n  \
-        fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --passphrase-file n1.pass > n1.copy\n\n\
-        A copy never signs: `fairpostctl node init --copy` makes a server of it that deals the share on in a change. Where the share is encrypted, the copy gets \
-        the same passphrase. It is of the newest epoch that has begun: after each change make a new one, and destroy the old one: whoever has three of four, with their passphrases, has the cluster's key.")]
+    #[command(after_help = "Examples:\n  \
+        fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --passphrase-file n1.pass > n1.copy\n  \
+        fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --for-operators > n1.copy\n\n\
+        A copy never signs: `fairpostctl node init --copy` makes a server of it that deals the share on in a change. Where the share is encrypted, the passphrase \
+        is that of the share. It is of the newest epoch that has begun: after each change make a new one, and destroy the old one: whoever has three of four, with their passphrases, has the cluster's key.")]
     Copy {
         /// The server's configuration.
         #[arg(long, value_name = "FILE")]
@@ -69,6 +70,22 @@ pub(crate) enum Share {
         /// A file of mode 0600 with the passphrase; - for standard input [default: ask on the terminal].
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
+        /// Have the copy under the operators' keys instead of a passphrase: as many of them open it together as have to agree on a change.
+        #[arg(long)]
+        for_operators: bool,
+    },
+    /// As an operator, give your part of the key of a copy that was made with --for-operators.
+    #[command(after_help = "Example:\n  \
+        fairpostctl share key-part --cluster cluster.trust --operator ada.key --out ada.part n1.copy\n\n\
+        No server is asked. Hand the part to the member's owner alone, as you would a passphrase: `fairpostctl node init --copy` takes it. It opens no other copy.")]
+    KeyPart {
+        #[command(flatten)]
+        files: Files,
+        /// Where to write the part; the file gets mode 0600.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        /// The copy.
+        copy: PathBuf,
     },
 }
 
@@ -89,10 +106,25 @@ impl Verb for Share {
         match self {
             Self::Open { which, decrypt_file } => open(&which, decrypt_file)?,
             Self::Close { which, keep_open } => close(&which, keep_open)?,
-            Self::Copy { config, passphrase_file } => {
+            Self::Copy { config, passphrase_file, for_operators } => {
                 let here = Here::open(&lineage::newest(&config)?, Duration::ZERO)?;
                 let is_new = !here.is_encrypted()?;
-                print(&here.copy(&passphrase(passphrase_file.as_deref(), is_new)?)?)?;
+                let given =
+                    (!is_new || !for_operators).then(|| passphrase(passphrase_file.as_deref(), is_new));
+                print(&here.copy(given.transpose()?.as_ref(), for_operators)?)?;
+            }
+            Self::KeyPart { files, out, copy } => {
+                if out.exists() {
+                    bail!("{} is there already, and stays as it is", out.display());
+                }
+                let files = files.or_exported();
+                let (trust, key) =
+                    (settings::read_trust(&files.trust()?)?, operator::read_key(&files.operator()?)?);
+                let name = &share::write_key_part(&copy, trust.view(), &key, &out)?.name;
+                print(&format!(
+                    "{} has your part of the key to the share of {name}: hand it to the owner of {name} alone\n",
+                    out.display()
+                ))?;
             }
         }
         Ok(ExitCode::SUCCESS)

@@ -50,6 +50,7 @@ pub use key::{Commitment, KeyShare, deal};
 pub use message::Message;
 pub(crate) use point::parse_g1;
 pub use point::{PublicKey, Share, SharePublicKey, Token};
+pub(crate) use resharing::interpolate;
 pub use resharing::{reshared_commitment, reshared_share};
 
 /// The ciphersuite's domain separation tag.

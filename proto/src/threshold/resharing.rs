@@ -16,6 +16,8 @@
 //!   honest: together they make no token, unless there are enough of one kind (test `old_and_new_shares_make_no_token`).
 //! - Who deals anything but its share is found out by all (test `who_deals_something_else_is_named`).
 
+use std::collections::BTreeMap;
+
 use threshold_crypto::group::{Curve as _, Group as _};
 use threshold_crypto::{Fr, G1Projective};
 use zeroize::Zeroizing;
@@ -69,6 +71,17 @@ pub fn reshared_share(rows: &[(u16, Row)]) -> Result<KeyShare, Error> {
     let parts = rows.iter().zip(&weights).map(|((_, row), weight)| row.0.evaluate(0_u64) * weight);
     let share: Fr = parts.sum();
     KeyShare::from_bytes(&Zeroizing::new(share.to_bytes_be()))
+}
+
+/// The key itself of which these are enough shares, by their indices. Never the cluster's key: nobody holds that.
+pub(crate) fn interpolate(shares: &BTreeMap<u16, &KeyShare>) -> Result<KeyShare, Error> {
+    let weights = weights(shares.keys().copied().collect())?;
+    let parts = shares.values().zip(weights).map(|(share, weight)| {
+        Option::<Fr>::from(Fr::from_bytes_be(&share.to_bytes()))
+            .map(|share| share * weight)
+            .ok_or(Error::Scalar)
+    });
+    KeyShare::from_bytes(&Zeroizing::new(parts.sum::<Result<Fr, _>>()?.to_bytes_be()))
 }
 
 /// The Lagrange weights at 0 of the old members with these indices.

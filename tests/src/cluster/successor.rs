@@ -55,7 +55,11 @@ impl Cluster {
         let servers = names.iter().map(|(name, copy)| {
             let mut joins = vec!["--joins".to_owned(), trust.clone()];
             if let Some(copy) = copy {
-                joins.extend(["--copy".into(), text(copy), "--passphrase-file".into(), text(passphrase)]);
+                // A copy that is for the operators has a part of its key beside it.
+                let part = copy.with_extension("part");
+                let (flag, key) =
+                    if part.exists() { ("--key-part", &*part) } else { ("--passphrase-file", passphrase) };
+                joins.extend(["--copy".into(), text(copy), flag.into(), text(key)]);
             }
             (*name, joins)
         });

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
@@ -21,6 +21,36 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
+/// A copy of n3 under the operator's key, beside `other`, which is under this passphrase. Its key part lies beside it, as a mail has brought it.
+async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) -> PathBuf {
+    let (copy, part, dir) =
+        (other.with_file_name("n3"), other.with_file_name("n3.part"), text(&cluster.path()));
+    fs::write(
+        &copy,
+        ctl(0, &["share", "copy", "--for-operators", "--config", &text(&cluster.nodes[2].config)]).await,
+    )
+    .unwrap();
+    let out = text(&part);
+    let key_part = ["share", "key-part", "--dir", &dir, "--out", &out];
+    assert!(ctl(1, &[&key_part[..], &[&text(other)]].concat()).await.contains("is under a passphrase"));
+    let member = text(&cluster.nodes[0].config.with_file_name("identity.key"));
+    let refused = ctl(1, &[&key_part[..], &["--operator", &member, &text(&copy)]].concat()).await;
+    assert!(refused.contains("is no operator's"), "{refused}");
+    assert!(ctl(0, &[&key_part[..], &[&text(&copy)]].concat()).await.contains("the share of n3"));
+    assert_eq!(fs::metadata(&part).unwrap().permissions().mode() & 0o777, 0o600);
+    let quoted: String =
+        fs::read_to_string(&part).unwrap().lines().flat_map(|line| ["> ", line, "\r\n"]).collect();
+    fs::write(&part, format!("Subject: your part\r\n\r\n{quoted}")).unwrap();
+
+    let (new, trust) = (text(&copy.with_file_name("new")), format!("{dir}/cluster.trust"));
+    let init = ["node", "init", "--dir", &new, "--name", "n3", "--address", "127.0.0.1:1", "--joins", &trust];
+    let refused =
+        ctl(1, &[&init[..], &["--copy", &text(&copy), "--passphrase-file", &text(passphrase)]].concat())
+            .await;
+    assert!(refused.contains("is under the operators' keys"), "{refused}");
+    copy
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_outlives_all_its_disks() {
     let mut lost = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
@@ -37,13 +67,14 @@ async fn a_cluster_outlives_all_its_disks() {
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let mut copies = Vec::new();
-    for node in &lost.nodes[..3] {
+    for node in &lost.nodes[..2] {
         let copy = elsewhere.path().join(&node.name);
         let made =
             ["share", "copy", "--config", &text(&node.config), "--passphrase-file", &text(&passphrase)];
         fs::write(&copy, ctl(0, &made).await).unwrap();
         copies.push(copy);
     }
+    copies.push(Box::pin(copy_for_operators(&lost, &copies[0], &passphrase)).await);
     let backup = text(&elsewhere.path().join("backup"));
     ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
     // What happens after the last backup. A slow machine may miss a deadline.

@@ -12,6 +12,7 @@ use fairpost_proto::change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed, Signer};
 use fairpost_proto::entry::{self, Command, Demand, Entry, Head};
 use fairpost_proto::epoch::EpochStart;
+use fairpost_proto::escrow::{Escrow, KeyPart};
 use fairpost_proto::evidence::{self, Answer, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::evidence_log::{self, Record};
 use fairpost_proto::grant::Grant;
@@ -345,6 +346,22 @@ fn what_comes_before_and_after_a_resharing() {
             Kept::parse(bytes).map(|kept| kept.to_bytes().to_vec())
         }))
         .seed(vectors::kept_in_resharing().to_bytes().to_vec()),
+    ]);
+}
+
+#[test]
+fn what_operators_open_together() {
+    let (escrow, [part, _]) = vectors::escrow(1);
+    let escrow_of = |target: Target| target.places(&["escrow"]);
+    run(vec![
+        escrow_of(Target::one_encoding("escrow", |bytes| {
+            Escrow::parse(bytes).map(|escrow| escrow.to_bytes())
+        }))
+        .seed(escrow),
+        escrow_of(Target::one_encoding("key-part", |bytes| {
+            KeyPart::parse(bytes).map(|part| part.to_bytes().to_vec())
+        }))
+        .seed(part),
     ]);
 }
 

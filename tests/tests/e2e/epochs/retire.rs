@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use fairpost::client::{Client, Error, Reason};
-use fairpost_node::keys::Passphrase;
+use fairpost_node::keys::{CopyKey, Passphrase};
 use fairpost_ops::backup::parts;
 use fairpost_ops::retire::{self, Plan};
 use fairpost_ops::share::read_copy;
@@ -28,7 +28,8 @@ async fn copies_the_newest_share(cluster: &Cluster) {
     let config = text(&cluster.nodes[0].config);
     let made = ctl(0, &["share", "copy", "--config", &config, "--passphrase-file", &text(&passphrase)]).await;
     fs::write(&copy, made).unwrap();
-    read_copy(&copy, cluster.trust.view(), &Passphrase::new(b"twelve words").unwrap()).unwrap();
+    read_copy(&copy, cluster.trust.view(), CopyKey::Passphrase(&Passphrase::new(b"twelve words").unwrap()))
+        .unwrap();
 }
 
 /// n1 keeps its share as long as anything speaks against its end. One backup lacks a verdict, and the other is whole.

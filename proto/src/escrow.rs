@@ -1,0 +1,235 @@
+//! A member's secret that `k` of the operators open together, and fewer can't.
+//!
+//! # Specification
+//!
+//! A fresh key is [dealt](threshold::deal) to the view's operators, as many of whom make it as have to agree on a change. Each one's [`KeyPart`] is sealed to
+//! that operator's identity key, taken as an X25519 key (RFC 7748 §4.1). The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in
+//! CMP2, with the `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
+//!
+//! # Guarantees
+//!
+//! - A part opens nothing but its own escrow, and a wrong one is named (vectors `escrow.json`).
+//! - An operator knows whose secret it helps to open: the member is in `info`.
+
+use std::collections::BTreeMap;
+
+use ed25519_dalek::SigningKey;
+use rand::{CryptoRng, RngCore};
+use zeroize::Zeroizing;
+
+use crate::cbor::{self, Reader, Writer};
+use crate::chain::key_id;
+use crate::ids::{Digest, KeyId};
+use crate::quorum::Quorum;
+use crate::sealed::{self, SealingKey, SealingPublicKey};
+use crate::threshold::{self, Commitment, KeyShare, PublicKey};
+use crate::view::View;
+
+const TAG: &str = "fairpost/escrow/v1";
+const PART_TAG: &str = "fairpost/key-part/v1";
+/// A part as it is sealed: encapsulated key, share, and tag.
+const SEALED_PART: usize = 32 + 32 + 16;
+/// As many operators as a view may have.
+const OPERATORS: u64 = Quorum::MAX_SERVERS as u64;
+
+/// Why an escrow is not made or opened.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// It is not the deterministic CBOR that the format gives.
+    #[error("escrow: {0}")]
+    Cbor(#[from] cbor::Error),
+    /// A key or the commitment is none.
+    #[error("escrow: {0}")]
+    Key(#[from] threshold::Error),
+    /// Nothing can be sealed to an operator's key.
+    #[error("escrow: {0}")]
+    Sealing(#[from] sealed::Error),
+    /// The view names no operators.
+    #[error("the cluster has no operators")]
+    NoOperators,
+    /// Who wants a part is no operator.
+    #[error("key {0} is no operator's in this epoch")]
+    NoOperator(KeyId),
+    /// What is sealed does not open.
+    #[error("the escrow does not open: it is damaged, or of another view")]
+    Damaged,
+    /// A part is not one of this escrow.
+    #[error("key part {0} is of another copy, or damaged")]
+    WrongPart(usize),
+    /// There are too few parts.
+    #[error("it takes the key parts of {needed} operators, and there are those of {found}")]
+    TooFew {
+        /// How many operators must agree.
+        needed: usize,
+        /// Of how many there is a part.
+        found: usize,
+    },
+}
+
+/// The secret, sealed, and the operators' parts of its key.
+#[derive(Clone, Debug)]
+pub struct Escrow {
+    member: u16,
+    commitment: Commitment,
+    /// In the order of the view's operators.
+    parts: Vec<[u8; SEALED_PART]>,
+    secret: Vec<u8>,
+}
+
+/// What one operator adds to the opening of an escrow. It is a secret.
+pub struct KeyPart {
+    operator: u16,
+    share: KeyShare,
+}
+
+impl Escrow {
+    /// Seals the secret of the member with this index for the view's operators.
+    ///
+    /// # Errors
+    ///
+    /// If there are none.
+    pub fn seal<R: RngCore + CryptoRng>(
+        view: &View,
+        member: u16,
+        secret: &[u8],
+        rng: &mut R,
+    ) -> Result<Self, Error> {
+        let rules = view.constitution();
+        let needed =
+            usize::try_from(rules.agreeing).ok().filter(|needed| *needed > 0).ok_or(Error::NoOperators)?;
+        let (commitment, shares) = threshold::deal(needed, rules.operators.len(), rng)?;
+        let mut escrow = Self { member, commitment, parts: Vec::new(), secret: Vec::new() };
+        let info = escrow.info(view);
+        for (operator, share) in rules.operators.iter().zip(&shares) {
+            let key = SealingPublicKey::from_bytes(operator.to_montgomery().to_bytes())?;
+            let sealed = key.seal_for(&info, &*share.to_bytes(), rng)?;
+            escrow.parts.push(sealed.try_into().map_err(|_| Error::Damaged)?);
+        }
+        escrow.secret = sealing_key(&(0..).zip(&shares).collect())?.public().seal_for(&info, secret, rng)?;
+        Ok(escrow)
+    }
+
+    /// The index of the member whose secret it is. That holds once an operator's [part](Self::part) has opened.
+    pub const fn member(&self) -> u16 {
+        self.member
+    }
+
+    /// The part of the operator with this key.
+    ///
+    /// # Errors
+    ///
+    /// If that is no operator of the view, or the escrow is not of this view.
+    pub fn part(&self, view: &View, key: &SigningKey) -> Result<KeyPart, Error> {
+        let own = key.verifying_key();
+        let place = (0..).zip(&view.constitution().operators).find(|(_, operator)| **operator == own);
+        let (operator, _): (u16, _) = place.ok_or_else(|| Error::NoOperator(key_id(&own)))?;
+        let key = SealingKey::from_bytes(&Zeroizing::new(key.to_scalar_bytes()));
+        let opened =
+            self.parts.get(usize::from(operator)).and_then(|part| key.open_for(&self.info(view), part));
+        let opened = Zeroizing::new(opened.ok_or(Error::Damaged)?);
+        let share = KeyShare::from_bytes(opened.as_slice().try_into().map_err(|_| Error::Damaged)?)?;
+        Ok(KeyPart { operator, share })
+    }
+
+    /// The secret.
+    ///
+    /// # Errors
+    ///
+    /// If the parts are too few, or one is wrong: they are counted from 1.
+    pub fn open(&self, view: &View, parts: &[KeyPart]) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let is_wrong = |part: &KeyPart| part.share.public_share() != self.commitment.share_key(part.operator);
+        if let Some(place) = parts.iter().position(is_wrong) {
+            return Err(Error::WrongPart(place + 1));
+        }
+        let shares: BTreeMap<_, _> = parts.iter().map(|part| (part.operator, &part.share)).collect();
+        let (needed, found) = (self.commitment.threshold(), shares.len());
+        if found < needed {
+            return Err(Error::TooFew { needed, found });
+        }
+        sealing_key(&shares)?
+            .open_for(&self.info(view), &self.secret)
+            .map(Zeroizing::new)
+            .ok_or(Error::Damaged)
+    }
+
+    fn info(&self, view: &View) -> Vec<u8> {
+        [TAG.as_bytes(), view.digest().as_bytes(), &self.member.to_be_bytes(), &self.commitment.to_bytes()]
+            .concat()
+    }
+
+    /// Its one encoding.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer.map(5).uint(0).text(TAG).uint(1).uint(self.member.into());
+        writer.uint(2).bytes(&self.commitment.to_bytes()).uint(3).array(self.parts.len());
+        for part in &self.parts {
+            writer.bytes(part);
+        }
+        writer.uint(4).bytes(&self.secret).finish()
+    }
+
+    /// Parses the one encoding.
+    ///
+    /// # Errors
+    ///
+    /// If it is something else.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let mut reader = Reader::new(bytes);
+        let mut map = reader.map()?;
+        map.tagged(&mut reader, TAG)?;
+        map.key(&mut reader, 1)?;
+        let member = read_index(&mut reader, "the member")?;
+        map.key(&mut reader, 2)?;
+        let commitment = reader.bytes()?;
+        map.key(&mut reader, 3)?;
+        let count = reader.array_from_one("the parts", OPERATORS)?;
+        let parts: Vec<_> = (0..count).map(|_| reader.fixed("a part", "80")).collect::<Result<_, _>>()?;
+        let commitment =
+            Commitment::parse(commitment, (commitment.len() / PublicKey::SIZE).clamp(1, parts.len()))?;
+        map.key(&mut reader, 4)?;
+        let secret = reader.bytes()?.to_vec();
+        map.finish(&reader)?;
+        reader.finish()?;
+        Ok(Self { member, commitment, parts, secret })
+    }
+}
+
+impl KeyPart {
+    /// Its one encoding.
+    pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
+        let mut writer = Writer::new();
+        writer.map(3).uint(0).text(PART_TAG).uint(1).uint(self.operator.into());
+        Zeroizing::new(writer.uint(2).bytes(&*self.share.to_bytes()).finish())
+    }
+
+    /// Parses the one encoding.
+    ///
+    /// # Errors
+    ///
+    /// If it is something else.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let mut reader = Reader::new(bytes);
+        let mut map = reader.map()?;
+        map.tagged(&mut reader, PART_TAG)?;
+        map.key(&mut reader, 1)?;
+        let operator = read_index(&mut reader, "the operator")?;
+        map.key(&mut reader, 2)?;
+        let share = KeyShare::from_bytes(&Zeroizing::new(reader.bytes32("the key part")?))?;
+        map.finish(&reader)?;
+        reader.finish()?;
+        Ok(Self { operator, share })
+    }
+}
+
+fn read_index(reader: &mut Reader<'_>, what: &'static str) -> Result<u16, cbor::Error> {
+    let found = reader.uint()?;
+    let index = u16::try_from(found).ok().filter(|_| found < OPERATORS);
+    index.ok_or_else(|| cbor::Error::Value { what, expected: "0 to 63", found: found.to_string() })
+}
+
+/// The key to which the secret is sealed, by enough operators' shares.
+fn sealing_key(shares: &BTreeMap<u16, &KeyShare>) -> Result<SealingKey, Error> {
+    let dealt = threshold::interpolate(shares)?.to_bytes();
+    Ok(SealingKey::from_bytes(Digest::of_parts(&[TAG.as_bytes(), &*dealt]).as_bytes()))
+}

@@ -1,0 +1,69 @@
+//! How the operators open a member's secret together.
+
+use fairpost_proto::escrow::{Escrow, KeyPart};
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha20Rng;
+use serde_json::json;
+
+use super::{Made, bytes as field, same, show};
+use crate::world::{signing_key, world};
+
+const SECRET: &[u8] = b"what a member keeps elsewhere";
+
+/// An escrow of the second member, and the parts of both operators.
+pub(crate) fn escrow(seed: u64) -> (Vec<u8>, [Vec<u8>; 2]) {
+    let view = &world().genesis;
+    let escrow = Escrow::seal(view, 1, SECRET, &mut ChaCha20Rng::seed_from_u64(seed)).unwrap();
+    let part = |seed| escrow.part(view, &signing_key(seed)).unwrap().to_bytes().to_vec();
+    (escrow.to_bytes(), [0x41, 0x42].map(part))
+}
+
+#[test]
+fn escrows_open_as_in_the_vectors() {
+    let (mut made, (whole, [one, two]), (_, [_, foreign])) = (Made::default(), escrow(1), escrow(2));
+    let fields = |escrow: &[u8], parts: &[&[u8]]| {
+        let parts: Vec<String> = parts.iter().map(hex::encode).collect();
+        json!({ "escrow": hex::encode(escrow), "parts": parts, "secret": hex::encode(SECRET) })
+    };
+    made.valid("two-of-two", "Both operators open it.", fields(&whole, &[&two, &one]));
+    made.invalid("one-of-two", "One operator alone.", "there are those of 1", fields(&whole, &[&one]));
+    made.invalid("twice", "One operator twice.", "there are those of 1", fields(&whole, &[&one, &one]));
+    made.invalid(
+        "foreign",
+        "A part of another escrow.",
+        "key part 2 is of another",
+        fields(&whole, &[&one, &foreign]),
+    );
+    let changed = |place: usize| {
+        let mut bytes = whole.clone();
+        bytes[place] ^= 2;
+        fields(&bytes, &[&one, &two])
+    };
+    made.invalid("member", "It names another member.", "does not open", changed(22));
+    made.invalid("secret", "A bit of the secret is another.", "does not open", changed(whole.len() - 1));
+    made.invalid(
+        "short",
+        "The last byte is missing.",
+        "the bytes end",
+        fields(&whole[..whole.len() - 1], &[]),
+    );
+    made.keep("escrow.json", |vector| {
+        let escrow = Escrow::parse(&field(vector, "escrow")).map_err(show)?;
+        let parts = vector["parts"].as_array().unwrap().iter();
+        let parts = parts.map(|part| KeyPart::parse(&hex::decode(part.as_str().unwrap()).unwrap()).unwrap());
+        let secret = escrow.open(&world().genesis, &parts.collect::<Vec<_>>()).map_err(show)?;
+        same(vector, "secret", hex::encode(&*secret))
+    });
+}
+
+#[test]
+fn only_operators_get_a_key_part() {
+    let (world, (mut bytes, _)) = (world(), escrow(1));
+    let refused = |bytes: &[u8], key| {
+        Escrow::parse(bytes).unwrap().part(&world.genesis, key).err().unwrap().to_string()
+    };
+    assert!(refused(&bytes, &world.members[1]).contains("is no operator's"));
+    let operator = signing_key(0x41);
+    bytes[22] ^= 2;
+    assert!(refused(&bytes, &operator).contains("does not open"), "another member's name on it");
+}
