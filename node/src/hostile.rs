@@ -18,7 +18,7 @@ use prost::Message;
 use crate::config::Config;
 use crate::keys::ShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{Block, Exchange, State};
+use crate::ledger::{Block, Claims, Exchange, State};
 use crate::machine::{IntakeError, Reading};
 use crate::store::{
     self, Column, Database, Durability, Folder, Handle, Identity, Memory, Ops, Store, Writer,
@@ -330,6 +330,9 @@ fn files_of_a_node() {
         file("share-file", "share.toml", move |path| ShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())
             .memory(160, 512 << 10),
+        file("claims", "claims", Claims::open)
+            .seed(Claims::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
+            .places(&["no claims"]),
         file("node-json", "node.json", move |path| Folder::open(path.parent().unwrap(), &identity).map(drop))
             .seed(fs::read(made.path().join("data/node.json")).unwrap())
             // It names the folder, or the file in it.

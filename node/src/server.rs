@@ -63,6 +63,7 @@ use crate::consensus::{self, Electorate, purge, sequencer};
 use crate::epochs::archives::Archives;
 use crate::epochs::beside::{self, Beside};
 use crate::epochs::ending::Ending;
+use crate::epochs::hand_over::{self, HandOver};
 use crate::epochs::known::{Files, at_own_epoch};
 use crate::epochs::member::Member;
 use crate::host::clock;
@@ -318,6 +319,19 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
     let retaining =
         retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
     let (counting, verdicts) = CountVerdicts::new(ledger.clone());
+    let hand_over = HandOver::new(hand_over::Options {
+        index,
+        trust: Arc::clone(&trust),
+        files: files.clone(),
+        ledger: ledger.clone(),
+        witness: witness.clone(),
+        consensus: raft.clone(),
+        sequencer: contact.sequencer.clone(),
+        peers: Arc::clone(&peers),
+        credentials: credentials.clone(),
+        elsewhere: elsewhere.clone(),
+        newest: newest.subscribe(),
+    });
     let tls_file = TlsFile::new(&config, identity_key, credentials.clone());
     let own = Own {
         name: config.name.clone(),
@@ -327,6 +341,7 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
         tls: tls_file.clone(),
         data: config.data.clone(),
         epoch_before_until: elsewhere.before_until(),
+        hand_over: hand_over.clone(),
         acknowledgements: telemetry::Acknowledgements::open(&config.data, &view),
     };
     let looking = health::Service { own: own.clone(), reporter, manager: manager.clone() };
@@ -374,6 +389,7 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
         tokio::spawn(purging.run(halted.clone())),
         tokio::spawn(retaining.run(halted.clone())),
         tokio::spawn(archives.clone().run(halted.clone())),
+        tokio::spawn(hand_over.run(halted.clone())),
         tokio::spawn(rounds.run(halted.clone())),
         tokio::spawn(copying.run(collector.clone(), witness.clone(), halted.clone())),
         tokio::spawn(counting.run()),

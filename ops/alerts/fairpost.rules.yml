@@ -216,8 +216,18 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} has not retired the epoch before"
-          description: "The last deadline of the epoch before is over. Each share of that epoch that is left is a part of the cluster's key."
+          description: "The last deadline of the epoch before is over, and its servers are still needed for its proofs."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochnotretired"
+
+      - alert: FairpostShareNotErased
+        expr: max by (job, instance) (fairpost_share_to_erase) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has not erased its share"
+          description: "Its epoch is over. Each share of that epoch that is left is a part of the cluster's key."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostsharenoterased"
 
       - alert: FairpostNewEra
         expr: max by (job) (fairpost_era) > min_over_time(max by (job) (fairpost_era)[1h:15s])

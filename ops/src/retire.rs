@@ -1,13 +1,13 @@
-//! The end of an epoch on one member's machine: the next server takes over what was decided, and the old share is destroyed.
+//! The end of an epoch on one member's machine: the next server takes over what was decided, and the old one is no longer started.
 //!
 //! # Specification
 //!
-//! Any `q` shares of one epoch are the cluster's key for ever, so none may outlast its use. While the member's servers are off:
+//! While the member's servers are off:
 //!
-//! 1. The epoch's last deadline is over, and the member has retired all epochs before it.
+//! 1. The epoch has handed over its open mails, or its last deadline is over; and the member has retired all epochs before it.
 //! 2. The backup has every leaf and every token that the old server has.
 //! 3. The next server takes in the old one's archive, and the backup.
-//! 4. The old share is overwritten, and the server is marked as retired.
+//! 4. What is left of the old share is overwritten, and the server is marked as retired.
 //!
 //! A member that joined with the next epoch has no old server, and one that left no next. It can be run again at any time, also with a newer backup.
 //!
@@ -62,7 +62,8 @@ pub enum Error {
     Earlier(u32),
     /// Its mails may still be accepted.
     #[error(
-        "mails of this epoch may be accepted until {0}: run this again then. With --even-so those that have no verdict never get one"
+        "this epoch has not handed over its open mails, which may be accepted until {0}: have its servers run until `fairpostctl status` says that it has. \
+         With --even-so mails that have no verdict may never get one"
     )]
     TooEarly(Timestamp),
     /// The next server needs a backup.
@@ -123,6 +124,16 @@ impl Server {
     fn files(&self) -> Files {
         Files::new(&self.config.data)
     }
+
+    /// Whether it has the claims of a quorum of the epoch before.
+    fn has_taken_over(&self) -> bool {
+        let before = self.epoch().checked_sub(1).and_then(|before| self.trust.view_of(before));
+        before.is_some_and(|before| {
+            let members = (0..).take(before.members().len());
+            members.filter(|member| self.files().path_of_claims_before(*member).exists()).count()
+                >= before.quorum().q()
+        })
+    }
 }
 
 /// Retires the epoch on this machine.
@@ -171,14 +182,16 @@ pub async fn retire(plan: &Plan<'_>, now: Timestamp, progress: Progress<'_>) -> 
 
 /// The member's server of the epoch, unless that has retired, and the first that runs after it; if the epoch may retire now.
 fn servers(plan: &Plan<'_>, now: Timestamp) -> Result<(Option<Server>, Option<Server>), Error> {
-    let (mut old, mut next, mut ended) = (None, None, None);
+    let (mut old, mut next, mut ended, mut is_handed_over) = (None, None, None, None);
     for found in lineage::all(plan.config).into_iter().filter(|found| found.stage != Stage::Joining) {
         let config = Config::load_from_outside(&found.path).map_err(settings::Error::from)?;
         let server = Server { trust: settings::own_trust(&config)?, config };
         if server.epoch() == plan.epoch {
             ended = server.files().next()?;
+            is_handed_over = Some(server.files().is_settled());
         } else if server.epoch().checked_sub(1) == Some(plan.epoch) {
             ended = server.files().own()?;
+            is_handed_over = is_handed_over.or(Some(server.has_taken_over()));
         }
         match (found.stage, server.epoch()) {
             (Stage::Retired, _) => {}
@@ -189,7 +202,7 @@ fn servers(plan: &Plan<'_>, now: Timestamp) -> Result<(Option<Server>, Option<Se
     }
     let ended = ended.ok_or(Error::NotEnded(plan.epoch))?;
     let last = ended.last_deadline_before();
-    if now < last && !plan.even_so && !ended.is_after_loss() {
+    if now < last && !plan.even_so && is_handed_over != Some(true) && !ended.is_after_loss() {
         return Err(Error::TooEarly(last));
     }
     Ok((old, next))

@@ -201,6 +201,12 @@ impl Here {
         Ok(ShareFile::is_encrypted(&self.config.share, self.trust.view(), &self.config.name)?)
     }
 
+    /// Whether the share is erased, because its epoch is over.
+    pub fn is_erased(&self) -> bool {
+        ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)
+            .is_ok_and(|share| share.is_erased())
+    }
+
     /// The file.
     pub fn file(&self) -> &PathBuf {
         &self.config.share
@@ -256,7 +262,7 @@ impl Here {
     pub fn copy(&self, passphrase: Option<&Passphrase>, for_operators: bool) -> Result<String, Error> {
         let share = ShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
         share.unlock(passphrase)?;
-        let share = share.share().ok_or(keys::Error::NoShare)?;
+        let share = share.share().ok_or_else(|| keys::Error::Erased { path: self.config.share.clone() })?;
         let identity = operator::read_key(&self.config.identity)?;
         let copy =
             ShareCopy::new(self.trust.view(), &identity, &share, passphrase.filter(|_| !for_operators))

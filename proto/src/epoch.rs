@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! Each epoch of a cluster has members of its own, with shares of the one key that make no token together with those of another epoch. Two epochs
-//! run side by side for a while: an exchange belongs to the epoch in which its terms were `created`, and only the members of that one ever vote on
-//! it or give shares for it. So no exchange is decided twice, whatever becomes of the servers between two epochs.
+//! Each epoch of a cluster has members of its own, with shares of the one key that make no token together with those of another epoch. An exchange
+//! belongs to the epoch in which its terms were `created`. The members of a later one vote on it only once a quorum before them says that it never
+//! has and never will. So no exchange is decided twice, whatever becomes of the servers between two epochs.
 //!
 //! A member of the epoch that ends signs an [`EpochStart`], once: by it the member decides no exchange any more that was created after this time. The
 //! time is later than all that the member can have voted for by then. What a quorum says so alike is when the next epoch begins ([`agreed`]).

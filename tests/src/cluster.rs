@@ -29,7 +29,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::{Ended, dealer, run};
-pub use successor::begun;
+pub use successor::{beginning, begun};
 
 /// How long anything in a test may take before the test has failed. Machines are shared and slow: this only ends what hangs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(180);

@@ -20,7 +20,7 @@ pub mod stage;
 pub mod world;
 
 pub use ask::{about, call, envelope, get_proof, get_share, member_channel, request, undecided};
-pub use cluster::{Cluster, DEADLINE, Node, Settings, begun, binary, eventually, within};
+pub use cluster::{Cluster, DEADLINE, Node, Settings, beginning, begun, binary, eventually, within};
 pub use command::{Ended, ended, run};
 pub use fill::{Filled, Filling, bytes_in, fill, open_ledger};
 pub use measured::{Measured, measure, peak_memory};

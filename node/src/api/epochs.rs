@@ -6,8 +6,9 @@ use ed25519_dalek::SigningKey;
 use fairpost_api::v1::epochs_server::Epochs;
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
-    EndEpochResponse, GetNextCardRequest, GetNextCardResponse, OpenOldShareRequest, OpenOldShareResponse,
-    PrepareEpochRequest, PrepareEpochResponse, ReshareRequest, ReshareResponse,
+    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetNextCardRequest, GetNextCardResponse,
+    OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
+    ReshareResponse,
 };
 use fairpost_proto::ceremony::NewShares;
 use fairpost_proto::change::ApprovedChange;
@@ -21,10 +22,10 @@ use zeroize::Zeroizing;
 use super::auth::Gate;
 use super::error::{self, Answer};
 use crate::config::Config;
-use crate::epochs::ending;
 use crate::epochs::joining::{self, Joining};
 use crate::epochs::known::Begun;
 use crate::epochs::member::Member;
+use crate::epochs::{ending, take_over};
 use crate::host::clock;
 use crate::keys::Passphrase;
 
@@ -189,6 +190,23 @@ impl Epochs for EpochService {
             Part::Waiting(..) => return Err(not_now(&NOT_YET)),
         }
         Ok(Response::new(BeginEpochResponse {}))
+    }
+
+    async fn get_claims(&self, request: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
+        let Part::Member(member) = &self.part else {
+            self.gate.member(&request)?;
+            return Err(not_now(&NOT_YET));
+        };
+        let GetClaimsRequest { epoch, offset } = *request.get_ref();
+        let newest = Arc::clone(&member.newest.borrow());
+        let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
+        Gate::new(next.unwrap_or(newest.view())).member(&request)?;
+        let claims = member
+            .claims(epoch)
+            .ok_or_else(|| not_now(&"this server has no claims of that epoch to give"))?;
+        let size = claims.size();
+        let piece = off(move || claims.piece(offset, take_over::PIECE).map_err(error::internal)).await?;
+        Ok(Response::new(GetClaimsResponse { size, piece }))
     }
 }
 

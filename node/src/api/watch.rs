@@ -49,7 +49,7 @@ use super::exchange::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::halt::halted;
-use crate::ledger::Exchange;
+use crate::ledger::{Exchange, Owner};
 use crate::store::VerifiedToken;
 
 /// How often undecided is said again.
@@ -220,6 +220,16 @@ async fn verdict(contact: Contact, admitted: Admitted) -> Result<Decided, Status
     tokio::select! {
         decided = certified => decided,
         expired = expiry(&contact, &admitted) => expired,
+        () = handed_over(&contact, &admitted) => Err(error::unavailable("the next epoch decides this exchange: ask again")),
+    }
+}
+
+/// Waits until the exchange is left to the next epoch, of whose verdict nothing would be heard here.
+async fn handed_over(contact: &Contact, admitted: &Admitted) {
+    let tenure = contact.ledger.tenure();
+    tenure.closed().await;
+    if tenure.owner_of(admitted.nro.bytes()) == Owner::This {
+        pending().await
     }
 }
 

@@ -33,7 +33,7 @@ use fairpost_proto::entry::{self, Command, Head};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::view::View;
 use prost::Message as _;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Mutex, MutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, debug_span};
 pub use turns::Room;
@@ -61,6 +61,8 @@ pub enum Error {
     /// It is not known whether the entry was ordered: the ledger will tell.
     #[error("the entry may not have been ordered: {0}")]
     Unknown(String),
+    #[error("the next epoch decides this exchange")]
+    NextEpoch,
     #[error("the node stops")]
     Stopped,
 }
@@ -80,6 +82,7 @@ pub struct Handle {
     rooms: Rooms,
     /// Bounded by the rooms.
     queue: mpsc::UnboundedSender<Call>,
+    ordering: Arc<Mutex<()>>,
 }
 
 pub struct Service {
@@ -87,6 +90,8 @@ pub struct Service {
     queue: mpsc::UnboundedReceiver<Call>,
     waiting: Turns,
     stamps: Stamps,
+    /// Held while an entry is under way.
+    ordering: Arc<Mutex<()>>,
 }
 
 /// What was stamped last: a term, and the sequence in it.
@@ -111,8 +116,10 @@ impl Service {
     pub fn new(options: Options) -> (Self, Handle) {
         let (sender, queue) = mpsc::unbounded_channel();
         let rooms = Rooms::new(options.view.members().len());
-        let handle = Handle { raft: options.raft.clone(), rooms, queue: sender };
-        (Self { options, queue, waiting: Turns::default(), stamps: Stamps::default() }, handle)
+        let ordering = Arc::default();
+        let handle =
+            Handle { raft: options.raft.clone(), rooms, queue: sender, ordering: Arc::clone(&ordering) };
+        (Self { options, queue, waiting: Turns::default(), stamps: Stamps::default(), ordering }, handle)
     }
 
     pub async fn run(mut self) {
@@ -124,13 +131,16 @@ impl Service {
             while let Ok(call) = self.queue.try_recv() {
                 self.waiting.add(call);
             }
+            let ordering = Arc::clone(&self.ordering).lock_owned().await;
             let calls = self.waiting.take(self.options.batch);
+            let calls = self.of_this_epoch(calls);
             if calls.is_empty() {
                 continue;
             }
             let commands: usize = calls.iter().map(|call| call.commands.len()).sum();
             let (started, shared) = (Instant::now(), commands > 1);
             self.order(calls).await;
+            drop(ordering);
             if shared {
                 let last = self.options.ledger.state().sequence;
                 let certified = self.options.certified.wait_for(|certified| *certified >= last);
@@ -139,6 +149,17 @@ impl Service {
                 sleep((started.elapsed() / 2).min(PAUSE)).await;
             }
         }
+    }
+
+    /// Answers the calls that nobody would vote for any more, and gives the others.
+    fn of_this_epoch(&self, mut calls: Vec<Call>) -> Vec<Call> {
+        let tenure = self.options.ledger.tenure();
+        let is_late =
+            |command: &Command| matches!(command, Command::Party(demand) if tenure.turns_away(&demand.nro));
+        for late in calls.extract_if(.., |call| call.commands.iter().any(is_late)) {
+            let _ = late.answer.send(Err(Error::NextEpoch));
+        }
+        calls
     }
 
     async fn order(&mut self, calls: Vec<Call>) {
@@ -224,6 +245,11 @@ impl Handle {
     pub async fn order(&self, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
         let own = u16::try_from(self.raft.id()).map_err(|_| Error::Full)?;
         self.order_in(self.room(own, &commands)?, commands).await
+    }
+
+    /// As long as what this gives is held, no entry of this node is under way.
+    pub async fn pause(&self) -> MutexGuard<'_, ()> {
+        self.ordering.lock().await
     }
 
     /// Room for these commands, which a member has handed in: to be taken before more is done with them.

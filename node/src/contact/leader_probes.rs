@@ -108,10 +108,10 @@ impl Trials {
     }
 }
 
-/// Hands the command in until it is refused for a reason.
+/// Hands the command in until it is refused for a reason, or this epoch takes it no more.
 async fn hand_in(contact: &Contact, demand: &Demand) {
     let command = Command::Party(demand.clone());
-    loop {
+    while !contact.ledger.tenure().turns_away(&demand.nro) {
         match contact.hand_in(&command).await {
             Ok(result) if contact.settles(&result, demand) => return,
             // The certificate will show whether that is so; it takes a moment.

@@ -159,6 +159,7 @@ impl Contact {
             return self.finish(&admitted.exchange).await;
         }
         self.space.check()?;
+        self.ledger.tenure().until_votable(&demand.nro).await;
         let mut work = Box::pin(async {
             let whole = Instant::now();
             self.check_time(admitted, demand).await?;
@@ -229,6 +230,9 @@ impl Contact {
     async fn order(&self, demand: &Demand) -> Result<(), Status> {
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
         loop {
+            if self.ledger.tenure().turns_away(&demand.nro) {
+                return Err(error::unavailable("this exchange is being handed to the next epoch: ask again"));
+            }
             let result = match self.hand_in(&command).await {
                 Ok(result) => result,
                 Err(problem) => {

@@ -20,10 +20,10 @@ use crate::members;
 use crate::members::calls::connect;
 use crate::members::error;
 
-/// Says how often a request was passed on from one epoch to the next.
-const PASSED_ON: &str = "fairpost-passed-on";
-/// How often that may be: a request that goes round between servers that are wrong comes to an end.
-const MOST: u8 = 16;
+/// Says which epoch's server has passed a request on. A request never turns round: while an exchange is handed over, each side takes it for the other's.
+const FROM_EPOCH: &str = "fairpost-from-epoch";
+/// Says of a failure that all servers of a further epoch were asked. Else each epoch on the way would multiply the requests.
+const ALL_ASKED: &str = "fairpost-all-asked";
 /// Says for which epoch's server a request is passed on: that of a later one may have the address by now.
 const FOR_EPOCH: &str = "fairpost-for-epoch";
 
@@ -57,7 +57,7 @@ impl Servers {
         })
     }
 
-    /// Has one of them answer a request that was passed on so often, the next one if one can't.
+    /// Has one of them answer a request of a server of this epoch, the next one if one can't.
     ///
     /// # Errors
     ///
@@ -66,7 +66,7 @@ impl Servers {
         &self,
         clients: &[ExchangeClient<Channel>],
         request: PartyRequest,
-        passed_on: u8,
+        from: u32,
         limit: Duration,
         call: impl Fn(ExchangeClient<Channel>, Request<PartyRequest>) -> F,
     ) -> Result<Response<T>, Status>
@@ -77,10 +77,11 @@ impl Servers {
         let mut last = error::unavailable("the epoch that decides this exchange has no servers");
         for client in clients.iter().cycle().skip(first % all.max(1)).take(all) {
             let mut asked = Request::new(request.clone());
-            asked.metadata_mut().insert(PASSED_ON, passed_on.to_string().parse().map_err(error::internal)?);
+            asked.metadata_mut().insert(FROM_EPOCH, from.into());
             asked.metadata_mut().insert(FOR_EPOCH, self.epoch.into());
             asked.set_timeout(limit);
             match call(client.clone(), asked).await {
+                Err(status) if status.metadata().contains_key(ALL_ASKED) => return Err(status),
                 Err(status) if matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) => {
                     debug!(%status, "a server of another epoch does not answer for its exchange");
                     last = status;
@@ -88,6 +89,7 @@ impl Servers {
                 answer => return answer,
             }
         }
+        last.metadata_mut().insert(ALL_ASKED, self.epoch.into());
         Err(last)
     }
 }
@@ -95,7 +97,8 @@ impl Servers {
 /// The way of one request to the servers of another epoch.
 pub struct Way {
     servers: Arc<Servers>,
-    passed_on: u8,
+    /// This server's epoch.
+    from: u32,
     /// Whether all that they have decided is known here.
     is_over: bool,
 }
@@ -115,7 +118,7 @@ impl Way {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let asked = self.servers.ask(&self.servers.clients, request, self.passed_on, limit, call).await;
+        let asked = self.servers.ask(&self.servers.clients, request, self.from, limit, call).await;
         asked.map_err(|status| self.explain(status))
     }
 
@@ -135,7 +138,7 @@ impl Way {
         limit: Duration,
     ) -> Result<Response<Streaming<Outcome>>, Status> {
         let call = |mut client: ExchangeClient<Channel>, request| async move { client.watch(request).await };
-        let asked = self.servers.ask(&self.servers.watches, request, self.passed_on, limit, call).await;
+        let asked = self.servers.ask(&self.servers.watches, request, self.from, limit, call).await;
         asked.map_err(|status| self.explain(status))
     }
 }
@@ -176,6 +179,10 @@ impl Elsewhere {
         self.0.is_over.store(true, Ordering::Relaxed);
     }
 
+    pub fn is_before_over(&self) -> bool {
+        self.0.is_over.load(Ordering::Relaxed)
+    }
+
     /// The servers before are still needed, and their last deadline is then.
     pub fn before_lasts(&self, until: Timestamp) {
         let _ = self.0.before_until.set(until);
@@ -194,25 +201,27 @@ impl Elsewhere {
     ///
     /// # Errors
     ///
-    /// If its epoch is not known here, or it was passed on too often.
+    /// If its epoch is not known here, or that is where it comes from.
     pub fn of(&self, tenure: &Tenure, request: &Request<PartyRequest>) -> Result<Option<Way>, Status> {
         // Else a request would go round among the servers that have taken over their predecessors' addresses.
         if number::<u32>(request, FOR_EPOCH).is_some_and(|meant| meant != self.0.epoch) {
             return Err(error::unavailable("the server of the epoch that decides this exchange has retired"));
         }
         let owner = tenure.owner_of(&request.get_ref().nro);
-        let is_over = owner == Owner::Before && self.0.is_over.load(Ordering::Relaxed);
+        let is_over = owner == Owner::Before && self.is_before_over();
         let servers = match owner {
             Owner::This => return Ok(None),
             Owner::Before => self.0.before.load_full(),
             Owner::Next => self.0.next.load_full(),
         };
-        let passed_on = number(request, PASSED_ON).unwrap_or(0_u8).saturating_add(1);
-        if passed_on > MOST {
-            return Err(error::unavailable("each epoch's servers take another one for that of the exchange"));
+        let from = self.0.epoch;
+        if number::<u32>(request, FROM_EPOCH)
+            .is_some_and(|sender| (sender < from) == (owner == Owner::Before))
+        {
+            return Err(error::unavailable("this exchange is being handed to the next epoch: ask again"));
         }
         match servers {
-            Some(servers) => Ok(Some(Way { servers, passed_on, is_over })),
+            Some(servers) => Ok(Some(Way { servers, from, is_over })),
             None if is_over => Err(over()),
             None => Err(error::unavailable("the epoch that decides this exchange has not begun here yet")),
         }

@@ -119,7 +119,14 @@ impl Ending {
             None if request.change.is_empty() => return Err(Error::Nothing),
             None => (self.choose(request, now)?, true),
         };
-        let share = self.witness.sign_view(&successor.view)?;
+        let share = match self.files.signature()? {
+            Some(share) => share,
+            None => {
+                let share = self.witness.sign_view(&successor.view)?;
+                self.files.put_signature(&share)?;
+                share
+            }
+        };
         let start = EpochStart::new(&successor.view, successor.from);
         let start = Signed::sign(start, key_id(&self.identity.verifying_key()), &self.identity);
         let asked = self.files.asked()?.unwrap_or_default();

@@ -8,11 +8,13 @@ use fairpost_api::v1::EndEpochRequest;
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::epoch;
 use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::threshold::Share;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 use prost::Message as _;
 
 use crate::keys::public_file;
+use crate::ledger::Claims;
 
 /// Why one of its files is not used.
 #[derive(Debug, thiserror::Error)]
@@ -80,6 +82,9 @@ pub struct Files {
     next: PathBuf,
     begins: PathBuf,
     retired: PathBuf,
+    signature: PathBuf,
+    claims: PathBuf,
+    settled: PathBuf,
 }
 
 impl Files {
@@ -93,6 +98,9 @@ impl Files {
             next: file("epoch-next"),
             begins: file("epoch-begins"),
             retired: file("epoch-retired"),
+            signature: file("epoch-signature"),
+            claims: file("claims"),
+            settled: file("epoch-settled"),
         }
     }
 
@@ -106,8 +114,7 @@ impl Files {
         let mut all = self.cancelled()?;
         all.insert(change);
         let bytes: Vec<u8> = all.iter().flat_map(|change| *change.as_bytes()).collect();
-        let path = self.cancelled.clone();
-        public_file::write(&path, &bytes).map_err(|source| Error::Io { path, source })
+        put(&self.cancelled, &bytes)
     }
 
     fn cancelled(&self) -> Result<BTreeSet<Digest>, Error> {
@@ -129,8 +136,7 @@ impl Files {
 
     /// Keeps, synced, by which request this server is about to sign.
     pub fn put_asked(&self, request: &EndEpochRequest) -> Result<(), Error> {
-        let path = self.asked.clone();
-        public_file::write(&path, &request.encode_to_vec()).map_err(|source| Error::Io { path, source })
+        put(&self.asked, &request.encode_to_vec())
     }
 
     /// Which view this server has signed as the next one, if any.
@@ -146,6 +152,48 @@ impl Files {
     /// Keeps, synced, which view this server signs.
     pub fn put_successor(&self, successor: &Successor) -> Result<(), Error> {
         write(&self.ends, successor.view.bytes(), &successor.from.millis().to_be_bytes())
+    }
+
+    /// This server's share of the token over the next view, which it is asked for also after its key share is erased.
+    pub fn signature(&self) -> Result<Option<Share>, Error> {
+        let damaged = |problem: String| Error::Damaged { path: self.signature.clone(), problem };
+        bytes(&self.signature)?
+            .map(|bytes| Share::parse(&bytes).map_err(|error| damaged(error.to_string())))
+            .transpose()
+    }
+
+    pub fn put_signature(&self, share: &Share) -> Result<(), Error> {
+        put(&self.signature, &share.to_bytes())
+    }
+
+    /// This server's claims, once it has closed.
+    pub fn claims(&self) -> Result<Option<Claims>, Error> {
+        claims(&self.claims)
+    }
+
+    /// Keeps, synced, what this server claims.
+    pub fn put_claims(&self, bytes: &[u8]) -> Result<Claims, Error> {
+        put(&self.claims, bytes)?;
+        Claims::open(&self.claims).map_err(|source| Error::Io { path: self.claims.clone(), source })
+    }
+
+    /// Where the claims are kept of the member at this place of the view before.
+    pub fn path_of_claims_before(&self, member: u16) -> PathBuf {
+        self.claims.with_file_name(format!("claims-before-{member}"))
+    }
+
+    /// Those claims, once they are fetched.
+    pub fn claims_before(&self, member: u16) -> Result<Option<Claims>, Error> {
+        claims(&self.path_of_claims_before(member))
+    }
+
+    /// Whether a quorum has the tokens of all that it claims: then nothing needs this epoch's shares any more.
+    pub fn is_settled(&self) -> bool {
+        self.settled.exists()
+    }
+
+    pub fn put_settled(&self) -> Result<(), Error> {
+        put(&self.settled, b"")
     }
 
     /// The epoch behind this one, once it has begun.
@@ -173,8 +221,14 @@ impl Files {
 
     /// Keeps, synced, that this server has retired.
     pub fn put_retired(&self) -> Result<(), Error> {
-        let path = self.retired.clone();
-        public_file::write(&path, b"").map_err(|source| Error::Io { path, source })
+        put(&self.retired, b"")
+    }
+}
+
+fn claims(path: &Path) -> Result<Option<Claims>, Error> {
+    match Claims::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        opened => opened.map(Some).map_err(|source| Error::Io { path: path.to_owned(), source }),
     }
 }
 
@@ -210,6 +264,9 @@ fn read(path: &Path) -> Result<Option<Parts>, Error> {
 }
 
 fn write(path: &Path, one: &[u8], two: &[u8]) -> Result<(), Error> {
-    let bytes = Writer::new().array(2).bytes(one).bytes(two).finish();
-    public_file::write(path, &bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
+    put(path, &Writer::new().array(2).bytes(one).bytes(two).finish())
+}
+
+fn put(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    public_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
 }

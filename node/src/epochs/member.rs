@@ -13,6 +13,7 @@ use fairpost_api::limits;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{BeginEpochRequest, EndEpochRequest, EndEpochResponse};
+use fairpost_proto::chain::key_id;
 use fairpost_proto::change::ApprovedChange;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
@@ -31,7 +32,7 @@ use super::known::{self, Begun};
 use super::words::{self, Word};
 use crate::host::clock;
 use crate::host::halt::halted;
-use crate::ledger::End;
+use crate::ledger::{Claims, End, Stage};
 use crate::members;
 use crate::members::calls::connect;
 
@@ -95,6 +96,20 @@ impl Member {
             tokio::spawn(Arc::clone(self).finish());
         }
         Ok(())
+    }
+
+    /// What this member has claimed at the end of that epoch: this server's, or the one before, whose server may have retired.
+    pub fn claims(&self, epoch: u32) -> Option<Arc<Claims>> {
+        let Ending { trust, ledger, witness, identity, .. } = &self.ending;
+        match (trust.view().epoch().checked_sub(epoch)?, ledger.tenure().stage()) {
+            // Whoever was set back does not know all that it has voted for.
+            (0, Stage::Closed(claims)) if !witness.is_set_back() => Some(claims),
+            (1, _) => {
+                let (place, _) = trust.view_of(epoch)?.member_by_key(key_id(&identity.verifying_key()))?;
+                ledger.tenure().claims_before(place)
+            }
+            _ => None,
+        }
     }
 
     /// Has the others sign what this server has signed, until the next epoch is known here.
@@ -217,7 +232,7 @@ impl Member {
     }
 }
 
-fn timed<T>(message: T) -> Request<T> {
+pub(super) fn timed<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(ANSWER);
     request

@@ -31,6 +31,7 @@ pub enum Held {
     Nothing,
     /// It is encrypted, and was not opened.
     Locked,
+    /// Also where it was erased: nothing is needed of it any more.
     Open,
 }
 
@@ -47,6 +48,12 @@ pub trait KeySource: Send {
     fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<(), Error>;
     /// Forgets the share until it is opened again.
     fn lock(&self);
+    /// Destroys the share for good, in memory and on disk.
+    fn erase(&self) -> Result<(), Error>;
+
+    /// Whether nothing is left of it on disk.
+    fn is_erased(&self) -> bool;
+
     fn epoch(&self) -> u32;
     /// The id of the witness store that the share lives and dies with; none before the share's first use.
     fn witness(&self) -> Option<[u8; 16]>;
@@ -83,6 +90,14 @@ impl KeySource for NoShare {
     }
 
     fn lock(&self) {}
+
+    fn erase(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn is_erased(&self) -> bool {
+        self.damage.is_none()
+    }
 
     fn epoch(&self) -> u32 {
         0

@@ -56,6 +56,8 @@ pub enum Error {
     NoShare,
     #[error("the share in {path} is encrypted; a passphrase opens it: `fairpostctl share open`")]
     Encrypted { path: PathBuf },
+    #[error("the share in {path} is erased: its epoch is over")]
+    Erased { path: PathBuf },
     #[error("the share in {path} is not encrypted: it needs no passphrase")]
     NotEncrypted { path: PathBuf },
     #[error("{path}: {source}")]
@@ -121,12 +123,24 @@ impl Owner {
 enum Content {
     Share(KeyShare),
     Encrypted(Vec<u8>),
+    /// Its epoch is over.
+    Erased,
+}
+
+/// What a process has of the share.
+enum Memory {
+    Locked,
+    Open(Arc<KeyShare>),
+    /// A credential stays on disk all the same.
+    Erased {
+        on_disk: bool,
+    },
 }
 
 pub struct ShareFile {
     path: PathBuf,
     owner: Owner,
-    share: RwLock<Option<Arc<KeyShare>>>,
+    share: RwLock<Memory>,
     witness: Option<[u8; 16]>,
 }
 
@@ -173,8 +187,9 @@ impl ShareFile {
         let owner = Owner::new(view, member);
         let (content, witness) = read(path, &owner)?;
         let share = match content {
-            Content::Share(share) => Some(Arc::new(share)),
-            Content::Encrypted(_) => None,
+            Content::Share(share) => Memory::Open(Arc::new(share)),
+            Content::Encrypted(_) => Memory::Locked,
+            Content::Erased => Memory::Erased { on_disk: true },
         };
         Ok(Self { path: path.to_owned(), owner, share: RwLock::new(share), witness })
     }
@@ -184,6 +199,7 @@ impl ShareFile {
         recode(path, &Owner::new(view, member), |content| match content {
             Content::Share(share) => encrypted(path, share, passphrase).map(Content::Encrypted),
             Content::Encrypted(_) => Err(Error::Encrypted { path: path.to_owned() }),
+            Content::Erased => Err(Error::Erased { path: path.to_owned() }),
         })
     }
 
@@ -195,6 +211,7 @@ impl ShareFile {
                 decrypted(path, &owner, encrypted, passphrase).map(Content::Share)
             }
             Content::Share(_) => Err(Error::NotEncrypted { path: path.to_owned() }),
+            Content::Erased => Err(Error::Erased { path: path.to_owned() }),
         })
     }
 
@@ -250,6 +267,7 @@ fn text(owner: &Owner, content: &Content, witness: Option<[u8; 16]>) -> Text {
     let (format, share, encrypted_share) = match content {
         Content::Share(share) => (1, Some(hex::encode(*share.to_bytes())), None),
         Content::Encrypted(encrypted) => (2, None, Some(hex::encode(encrypted))),
+        Content::Erased => (3, None, None),
     };
     let Owner { cluster, epoch, member, .. } = owner;
     let (cluster, epoch, member) = (cluster.to_string(), *epoch, member.clone());
@@ -290,9 +308,11 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
             let problem = "the encrypted share is not hexadecimal";
             Content::Encrypted(encrypted.map_err(|_| malformed(problem.into()))?)
         }
+        (3, None, None) => Content::Erased,
         (1, ..) => return Err(malformed("format 1 has `share`, and no `encrypted_share`".into())),
         (2, ..) => return Err(malformed("format 2 has `encrypted_share`, and no `share`".into())),
-        (found, ..) => return Err(malformed(format!("format {found}, expected 1 or 2"))),
+        (3, ..) => return Err(malformed("format 3 is what is left of an erased share, and has none".into())),
+        (found, ..) => return Err(malformed(format!("format {found}, expected 1 to 3"))),
     };
     Ok((content, witness))
 }
@@ -347,15 +367,15 @@ impl KeySource for ShareFile {
     }
 
     fn held(&self) -> Held {
-        if self.share.read().is_some() { Held::Open } else { Held::Locked }
+        if matches!(*self.share.read(), Memory::Locked) { Held::Locked } else { Held::Open }
     }
 
     fn share(&self) -> Option<Arc<KeyShare>> {
-        self.share.read().clone()
+        if let Memory::Open(share) = &*self.share.read() { Some(Arc::clone(share)) } else { None }
     }
 
     fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<(), Error> {
-        if self.share.read().is_some() {
+        if self.held() == Held::Open {
             return Ok(());
         }
         let (content, witness) = read(&self.path, &self.owner)?;
@@ -364,18 +384,44 @@ impl KeySource for ShareFile {
             return Err(Error::Malformed { path: self.path.clone(), problem });
         }
         let share = match (content, passphrase) {
-            (Content::Share(share), _) => share,
+            (Content::Share(share), _) => Memory::Open(Arc::new(share)),
             (Content::Encrypted(encrypted), Some(passphrase)) => {
-                decrypted(&self.path, &self.owner, &encrypted, passphrase)?
+                Memory::Open(Arc::new(decrypted(&self.path, &self.owner, &encrypted, passphrase)?))
             }
+            (Content::Erased, _) => Memory::Erased { on_disk: true },
             (Content::Encrypted(_), None) => return Err(Error::Encrypted { path: self.path.clone() }),
         };
-        *self.share.write() = Some(Arc::new(share));
+        let mut memory = self.share.write();
+        // It may have been erased meanwhile.
+        if matches!(*memory, Memory::Locked) {
+            *memory = share;
+        }
         Ok(())
     }
 
     fn lock(&self) {
-        *self.share.write() = None;
+        let mut memory = self.share.write();
+        if matches!(*memory, Memory::Open(_)) {
+            *memory = Memory::Locked;
+        }
+    }
+
+    fn erase(&self) -> Result<(), Error> {
+        if self.is_erased() {
+            return Ok(());
+        }
+        *self.share.write() = Memory::Erased { on_disk: false };
+        if !credential::is(&self.path) {
+            let _lock = lock(&self.path);
+            sweep(&self.path)?;
+            write(&self.path, &text(&self.owner, &Content::Erased, self.witness))?;
+            *self.share.write() = Memory::Erased { on_disk: true };
+        }
+        Ok(())
+    }
+
+    fn is_erased(&self) -> bool {
+        matches!(*self.share.read(), Memory::Erased { on_disk: true })
     }
 
     fn epoch(&self) -> u32 {
@@ -498,7 +544,7 @@ mod tests {
                 recode(&path, &owner, |_| Ok(Content::Encrypted(vec![1]))).unwrap();
                 Ok(Content::Encrypted(vec![2]))
             }
-            Content::Encrypted(_) => Err(Error::Encrypted { path: path.clone() }),
+            _ => Err(Error::Encrypted { path: path.clone() }),
         });
         assert!(matches!(second, Err(Error::Encrypted { .. })));
         assert!(matches!(read(&path, &owner).unwrap().0, Content::Encrypted(first) if first == [1]));
@@ -572,5 +618,25 @@ mod tests {
         other.bind([9; 16]).unwrap();
         let refused = own.unlock(Some(&passphrase)).unwrap_err().to_string();
         assert!(refused.contains("another witness store"), "{refused}");
+    }
+
+    #[test]
+    fn an_erased_share_never_comes_back() {
+        let (world, folder) = (crate::testing::World::new(), tempfile::tempdir().unwrap());
+        let path = folder.path().join("share.toml");
+        ShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let mut running = ShareFile::open(&path, &world.view, "n1").unwrap();
+        running.bind([7; 16]).unwrap();
+        let before = std::fs::File::open(&path).unwrap();
+        running.erase().unwrap();
+        let secret = hex::encode(*world.shares[0].to_bytes());
+        assert!(!std::io::read_to_string(before).unwrap().contains(&secret), "it is overwritten");
+        assert!(!std::fs::read_to_string(&path).unwrap().contains(&secret));
+        for share in [running, ShareFile::open(&path, &world.view, "n1").unwrap()] {
+            share.lock();
+            share.unlock(None).unwrap();
+            assert!(share.is_erased() && share.share().is_none());
+            assert_eq!((share.held(), share.witness()), (Held::Open, Some([7; 16])));
+        }
     }
 }

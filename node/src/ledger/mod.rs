@@ -26,6 +26,7 @@
 //! - An entry that does not follow the last one changes nothing ([`apply()`]; `entries_must_follow_one_another`).
 
 mod apply;
+pub mod claims;
 mod decide;
 pub mod metrics;
 mod rebuild;
@@ -39,9 +40,10 @@ pub mod tenure;
 pub(crate) mod tests;
 
 pub use apply::{Applied, Exchanges, Outcome, Standing, Void, apply};
+pub use claims::Claims;
 pub use decide::{Decision, decide};
 pub use rebuild::{Claim, Held, Progress, Rebuild, Root, Verified};
 pub use record::{Block, Error, Exchange, State};
 pub(crate) use record::{read_place, read_time};
 pub use revoked::revoked;
-pub use tenure::{End, Owner, Tenure, created};
+pub use tenure::{End, Owner, Stage, Tenure, created};

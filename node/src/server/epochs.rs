@@ -15,7 +15,7 @@ use crate::epochs::beside::Beside;
 use crate::epochs::elsewhere::{Elsewhere, Servers};
 use crate::epochs::known::{Files, at_own_epoch};
 use crate::host::notify::Manager;
-use crate::ledger::End;
+use crate::ledger::{End, Stage};
 use crate::store::Ledger;
 
 /// Does nothing but run the server of the next epoch.
@@ -54,11 +54,19 @@ pub(super) fn neighbours(
         elsewhere.next(Servers::new(next.trust.view(), credentials)?);
         newest.send_replace(Arc::new(next.trust));
     }
+    if let Some(claims) = files.claims()? {
+        ledger.tenure().reach(Stage::Closed(Arc::new(claims)));
+    }
     if let Some(own) = files.own()? {
-        ledger.tenure().begin(own.from);
         let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
+        ledger.tenure().begin(own.from, before.unwrap_or(trust.view()).quorum().q());
         if let Some(before) = before.filter(|_| !own.is_after_loss()) {
             elsewhere.before(Servers::new(before, credentials)?);
+            for member in (0..).take(before.members().len()) {
+                if let Some(claims) = files.claims_before(member)? {
+                    ledger.tenure().hear(member, claims);
+                }
+            }
         }
         if own.is_after_loss() || archives.has_epoch_before()? {
             elsewhere.before_is_over();

@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use fairpost_api::v1::{NextEpoch, NodeStatus, ShareState};
+use fairpost_api::v1::{NodeStatus, ShareState};
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::level::Level;
 
 use super::Acknowledgements;
 use crate::contact::Contact;
+use crate::epochs::hand_over::HandOver;
 use crate::host::{clock, usage};
 use crate::keys::TlsFile;
 use crate::telemetry::health::Health;
@@ -25,12 +26,15 @@ pub struct Own {
     pub data: PathBuf,
     /// The last deadline of the epoch before, as long as this node relies on that epoch's servers.
     pub epoch_before_until: Option<Timestamp>,
+    pub hand_over: HandOver,
     /// Of which alarms operators know.
     pub acknowledgements: Acknowledgements,
 }
 
 impl Own {
     pub fn status(&self) -> Result<NodeStatus, witness::Error> {
+        // First: whoever hears that this node has stopped takes its ledger for whole.
+        let next_epoch = self.hand_over.next_epoch();
         let (raft, witness) = (self.contact.consensus.status(), &self.contact.witness);
         let state = self.contact.ledger.state();
         let leader =
@@ -79,12 +83,8 @@ impl Own {
             newest_level: Level::NEWEST.get().into(),
             era: raft.era,
             epoch_before_until_millis: self.epoch_before_until.map(Timestamp::millis),
-            next_epoch: self
-                .contact
-                .ledger
-                .tenure()
-                .ends()
-                .map(|end| NextEpoch { from_millis: end.with.millis(), is_agreed: end.is_agreed }),
+            next_epoch,
+            has_taken_over: self.contact.ledger.tenure().has_taken_over(),
         })
     }
 }

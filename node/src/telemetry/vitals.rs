@@ -58,8 +58,11 @@ impl Service {
         for look in 0_u32.. {
             self.sample();
             self.listen(&mut silence);
-            let is_half = self.own.contact.ledger.tenure().ends().is_some_and(|end| !end.is_agreed);
+            let next = self.own.hand_over.next_epoch();
+            let is_half = next.is_some_and(|next| !next.is_agreed);
             gauge!("fairpost_epoch_half_ended").set(f64::from(u8::from(is_half)));
+            let is_left = next.is_some_and(|next| next.is_agreed && !next.is_share_erased);
+            gauge!("fairpost_share_to_erase").set(f64::from(u8::from(is_left)));
             // A disk that hangs takes one thread, and no more.
             if look % DISK_EVERY == 0 && disk.as_ref().is_none_or(JoinHandle::is_finished) {
                 let folder = self.own.data.clone();
@@ -172,6 +175,10 @@ pub fn describe() {
     describe_gauge!(
         "fairpost_epoch_before_until_timestamp_seconds",
         "Last deadline of the epoch before this node's, in seconds since 1970; 0 if there is none, or it is retired here."
+    );
+    describe_gauge!(
+        "fairpost_share_to_erase",
+        "1 if the next epoch has its view, and this node still has its share."
     );
     describe_gauge!("fairpost_members", "Members in the view.");
     describe_gauge!("fairpost_quorum", "How many members' votes and shares a verdict takes.");

@@ -103,6 +103,8 @@ pub(super) struct Shared {
     pub(super) clock: fn() -> Timestamp,
     /// The share was opened: the others are to be asked.
     pub(super) opened: Notify,
+    /// Held from the choice of a ballot until that is on disk.
+    pub(super) voting: tokio::sync::Mutex<()>,
     /// An entry was taken up that may lack votes, or something is to be written.
     called: Notify,
     members: Arc<dyn Members>,
@@ -238,6 +240,7 @@ impl Actor {
             handed: hands,
             clock,
             opened: Notify::new(),
+            voting: tokio::sync::Mutex::default(),
             called: Notify::new(),
             members: options.members,
             back: options.back,
@@ -355,8 +358,10 @@ impl Actor {
 
     /// Votes on the entries from `next` to at most `last`, with one sync; gives the next sequence.
     pub(super) async fn vote(&mut self, next: u64, last: u64) -> Result<u64, Error> {
+        let voting = self.shared.voting.lock().await;
         let behind = self.shared.engine(|engine| engine.vote(next, last))?;
         self.sync().await?;
+        drop(voting);
         self.count_early(behind - 1, next..behind).await?;
         // Also where nothing was certified: that is what has to be bounded.
         self.shared.engine(|engine| engine.forget());

@@ -20,7 +20,7 @@ use super::signs::Signs;
 use super::store::{self, Store};
 use super::tally::Counted;
 use super::waiting::Waiting;
-use crate::ledger::{Block, Exchange, Exchanges as _, Owner, Standing, created};
+use crate::ledger::{Block, Exchange, Exchanges as _, Standing, created};
 use crate::store::Ledger;
 
 /// Why there is no share or certificate.
@@ -101,8 +101,8 @@ impl Facts for Disk {
 
     fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         let tenure = self.ledger.tenure();
-        let held = if tenure.is_bounded() { self.ledger.exchange(exchange)? } else { None };
-        Ok(held.is_none_or(|held| tenure.owner_of(&held.nro) == Owner::This))
+        Ok(!tenure.is_bounded()
+            || self.ledger.exchange(exchange)?.is_some_and(|held| tenure.votes_for(&held.nro)))
     }
 
     fn number(&self) -> Result<u64, Error> {

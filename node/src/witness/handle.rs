@@ -13,7 +13,7 @@ use fairpost_proto::round::{Acknowledgement, Statement};
 use fairpost_proto::threshold::{Message, Share};
 use fairpost_proto::view::View;
 use fairpost_proto::vote::Certificate;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -80,9 +80,26 @@ impl Handle {
         Ok(())
     }
 
+    /// Destroys the share for good. The server goes on to vote for what it has claimed, and to give the tokens that it has.
+    pub fn erase_share(&self) -> Result<(), keys::Error> {
+        let erased = self.0.share.erase();
+        // No passphrase is owed for what is gone, and other reasons stay.
+        let _ = self.open_share(None);
+        erased
+    }
+
+    pub fn is_share_erased(&self) -> bool {
+        self.0.share.is_erased()
+    }
+
     /// Whether it is known that this server signs nothing, as long as it runs and nobody opens its share.
     pub fn is_closed(&self) -> bool {
         !matches!(self.signing_state(), SigningState::Open | SigningState::Waits { .. })
+    }
+
+    /// Whether this server is known to have forgotten what it signed.
+    pub fn is_set_back(&self) -> bool {
+        matches!(self.signing_state(), SigningState::RolledBack { .. })
     }
 
     /// Why it does not, if it does not.
@@ -135,6 +152,20 @@ impl Handle {
     /// Whether this server may have voted for an exchange that was created after this time.
     pub fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
         self.0.past.facts.has_any_since(time, skew)
+    }
+
+    /// As long as what this gives is held, all votes of this server are on disk, and it gives no other.
+    pub async fn pause_voting(&self) -> MutexGuard<'_, ()> {
+        self.0.voting.lock().await
+    }
+
+    /// All exchanges that this server has ever voted for, ascending.
+    pub fn all_voted(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.0.store().all_voted()?)
+    }
+
+    pub fn has_voted(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.0.store().has_voted(exchange)?)
     }
 
     /// This server's statement for a round of an exchange, by the rules.

@@ -319,6 +319,20 @@ impl Store {
         })
     }
 
+    /// All exchanges that this server has ever voted for, ascending.
+    pub fn all_voted(&self) -> Result<Vec<ExchangeId>, Error> {
+        let voted = self.database.range(VOTED, &[], None, Order::Ascending)?;
+        voted
+            .map(|entry| {
+                entry?.0.get(..32).and_then(ExchangeId::from_slice).ok_or_else(|| damaged("a vote's key"))
+            })
+            .collect()
+    }
+
+    pub fn has_voted(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.database.prefix(VOTED, exchange.as_bytes(), Order::Ascending)?.next().transpose()?.is_some())
+    }
+
     /// All exchanges of which this server has promised a round.
     pub fn all_promised(&self) -> Result<Vec<ExchangeId>, Error> {
         let promised = self.database.range(PROMISED, &[], None, Order::Ascending)?;

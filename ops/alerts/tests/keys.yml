@@ -257,7 +257,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The last deadline of the epoch before is over. Each share of that epoch that is left is a part of the cluster's key."
+              description: "The last deadline of the epoch before is over, and its servers are still needed for its proofs."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochnotretired"
               summary: "n1 of fairpost has not retired the epoch before"
   # The server of the next epoch ends again and again.
@@ -282,3 +282,20 @@ tests:
       - eval_time: 10m
         alertname: FairpostNextServerFails
         exp_alerts: []
+  # After a change n2 erases its share within a minute, and n1 never.
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_share_to_erase{job="fairpost", instance="n1"}', values: '0x4 1x80'}
+      - {series: 'fairpost_share_to_erase{job="fairpost", instance="n2"}', values: '0x4 1x3 0x76'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: FairpostShareNotErased
+        exp_alerts: []
+      - eval_time: 17m
+        alertname: FairpostShareNotErased
+        exp_alerts:
+          - exp_labels: {job: fairpost, instance: n1, severity: warning}
+            exp_annotations:
+              description: "Its epoch is over. Each share of that epoch that is left is a part of the cluster's key."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostsharenoterased"
+              summary: "n1 of fairpost has not erased its share"

@@ -83,6 +83,9 @@ fn share(config: &Config) -> Check {
         }
     };
     use fairpost_node::keys::{Held, KeySource as _};
+    if share.is_erased() {
+        return Check::ok(what, name, "it is erased: its epoch is over");
+    }
     // The log first: with it the node has lost more.
     let lost = [
         (

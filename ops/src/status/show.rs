@@ -45,7 +45,16 @@ pub fn table(report: &Report) -> String {
             report.epoch.saturating_add(1)
         ));
     }
-    for EarlierEpoch { epoch, until, quorum } in &report.earlier_epochs {
+    for EarlierEpoch { epoch, until, quorum, is_handed_over, shares_left } in &report.earlier_epochs {
+        if *is_handed_over {
+            let shares = match (quorum, &shares_left[..]) {
+                (None, _) => "its servers don't know this operator".into(),
+                (_, []) => "all its shares are erased".into(),
+                (_, left) => format!("not known to have erased its share: {}", left.join(", ")),
+            };
+            text.push_str(&format!("earlier  epoch {epoch} has handed its open mails over; {shares}\n"));
+            continue;
+        }
         let how = quorum.map_or_else(
             || "its servers don't know this operator".into(),
             |quorum| {
@@ -58,7 +67,9 @@ pub fn table(report: &Report) -> String {
                 )
             },
         );
-        text.push_str(&format!("earlier  epoch {epoch} decides its mails until {until}: {how}\n"));
+        text.push_str(&format!(
+            "earlier  epoch {epoch} has not handed over its open mails, which last until {until}: {how}\n"
+        ));
     }
     for Alarm { text: alarm, acknowledged_until, .. } in &report.alarm_details {
         let known = acknowledged_until.as_deref().map(|until| format!(" (acknowledged until {until})"));

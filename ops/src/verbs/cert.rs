@@ -127,7 +127,7 @@ impl Verb for Cert {
     }
 }
 
-/// Revokes a certificate in the newest epoch, and in the one before it, which still decides what was sealed then.
+/// Revokes a certificate in the newest epoch, and in the one before it, which decides until it has handed over.
 fn revoke(files: &Files, only_approve: bool, parts: &[PathBuf]) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let (trust, key) = (settings::read_trust(&files.trust()?)?, files.operator()?);

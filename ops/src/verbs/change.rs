@@ -11,9 +11,9 @@ use fairpost_node::keys::public_file;
 use fairpost_ops::change::{self, ApplyError, Edit, Numbers, Options, Plan, Summary};
 use fairpost_ops::operator::{self, Operator};
 use fairpost_ops::{cluster, evidence, settings};
+use fairpost_proto::armor;
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::{armor, epoch};
 
 use crate::Verb;
 use crate::shared::{AGAIN, ERROR, Failure, Files, Output, USAGE, block_on, print};
@@ -276,7 +276,6 @@ fn apply(files: &Files, out: Option<PathBuf>, timeout: Duration, file: &Path) ->
     })?;
     write_trust(&out, &applied.trust)?;
     let (view, from) = (applied.trust.view(), applied.from);
-    let last = epoch::last_deadline(view, from);
     let (next, before) = (view.epoch(), trust.view().epoch());
     if change.change().loss().is_some() {
         return Ok(format!(
@@ -286,10 +285,8 @@ fn apply(files: &Files, out: Option<PathBuf>, timeout: Duration, file: &Path) ->
         ));
     }
     Ok(format!(
-        "What is sealed from {from} on is decided by the servers of epoch {}. Keep those of epoch {} running until {last}: they decide what was sealed \
-         before. Then `fairpostctl node retire` destroys their shares.\nThe new trust file is {}; the old one stays good.\n",
-        next,
-        before,
+        "What is sealed from {from} on is decided by the servers of epoch {next}. Keep those of epoch {before} running: they then hand over their open mails \
+         and erase their shares, as `fairpostctl status` shows. Afterwards `fairpostctl node retire` ends them.\nThe new trust file is {}; the old one stays good.\n",
         out.display()
     ))
 }

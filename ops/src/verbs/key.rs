@@ -62,7 +62,7 @@ pub(crate) enum Key {
         /// The transcript, as every node keeps it in its data folder.
         file: PathBuf,
     },
-    /// Propose that the members get new shares of the same key. Those that leaked before are worth nothing once the old epoch has retired.
+    /// Propose that the members get new shares of the same key. The old ones are erased, and one that leaked before is worth nothing.
     #[command(after_help = format!("Example:\n  fairpostctl key refresh --cluster cluster.trust --operator ada.key > cluster.change\n\n{PROPOSES}"))]
     Refresh {
         #[command(flatten)]

@@ -57,12 +57,12 @@ pub(crate) enum Node {
         #[arg(long, value_name = "FILE", requires = "copy", group = "copy_key")]
         key_part: Vec<PathBuf>,
     },
-    /// End an epoch on this machine: the next server takes over what it decided, and its share is destroyed.
+    /// End an epoch on this machine: the next server takes over what it decided, and the old one runs no more.
     #[command(after_help = "Example:\n  \
         fairpostctl node retire --config /etc/fairpost/n1/fairpostd.toml --epoch 0 /backup/post\n\n\
         Every member of that epoch or the next runs it, one at a time, as the server's user and while the server is off. The backup is verified, and has to have \
         all that the old server has. It can be run again, also with a newer backup.\n\n\
-        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch's last deadline is still to come.")]
+        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch has not handed over its open mails.")]
     Retire {
         /// The configuration that the member's unit runs.
         #[arg(long, value_name = "FILE")]
@@ -70,7 +70,7 @@ pub(crate) enum Node {
         /// The epoch.
         #[arg(long, value_name = "NUMBER")]
         epoch: u32,
-        /// Also before its last deadline: its mails that have no verdict never get one.
+        /// Also if it has not handed over its open mails: those may never get a verdict.
         #[arg(long)]
         even_so: bool,
         /// Only say whether it can be done. Nothing is changed.

@@ -190,7 +190,13 @@ impl Which {
                 print(&format!("{}:\n", config.display()))?;
             }
             let here = Here::open(config, self.node.patience()).map_err(anyhow::Error::from);
-            done = done.and(here.and_then(|here| work(&here)));
+            done = done.and(here.and_then(|here| {
+                if here.is_erased() {
+                    Ok(print("the share is erased: its epoch is over\n")?)
+                } else {
+                    work(&here)
+                }
+            }));
         }
         done
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use fairpost_ops::evidence::parse_time;
 use fairpost_ops::operator::Operator;
+use fairpost_proto::ids::Timestamp;
 
 use super::{Cluster, Node, binary, free_ports};
 use crate::{Ended, eventually, run};
@@ -17,14 +18,19 @@ async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
     Ok(ended.out)
 }
 
-/// Waits until mails that are sealed now belong to the epoch of which `change apply` has told.
-pub async fn begun(applied: &Ended) {
+/// When the epoch begins to which this `change apply` has led.
+pub fn beginning(applied: &Ended) -> Timestamp {
     let told = String::from_utf8_lossy(&applied.out);
     let from =
         told.split_once("sealed from ").and_then(|(_, rest)| parse_time(rest.split_once(" on")?.0).ok());
     assert!(from.is_some(), "{applied:?}");
+    from.unwrap_or(Timestamp::EPOCH)
+}
+
+/// Waits until that epoch decides what is sealed.
+pub async fn begun(applied: &Ended) {
     // Terms have whole seconds.
-    let left = from.map_or(0, |from| (from.millis() + 1000).saturating_sub(fairpost::now().millis()));
+    let left = (beginning(applied).millis() + 1000).saturating_sub(fairpost::now().millis());
     tokio::time::sleep(Duration::from_millis(left)).await;
 }
 
@@ -151,7 +157,19 @@ impl Cluster {
         Ok(applied)
     }
 
-    /// Has a member's owner retire an epoch before its last deadline, by the backup in this folder, which is brought up to date if that is asked for. The
+    /// Waits until the epoch before has handed over its open mails, and all its members but these have erased their shares.
+    pub async fn handed_over(&self, but: &[&str]) -> anyhow::Result<()> {
+        let done = async || {
+            let status: serde_json::Value =
+                serde_json::from_slice(&self.ctl("status -o json").await.ok()?.out).ok()?;
+            let before = status.get("earlier_epochs")?.get(0)?;
+            (before.get("is_handed_over")? == true && before.get("shares_left")? == &serde_json::json!(but))
+                .then_some(())
+        };
+        eventually("the hand-over", done).await
+    }
+
+    /// Has a member's owner retire an epoch that has handed over, by the backup in this folder, which is brought up to date if that is asked for. The
     /// server runs again afterwards.
     pub async fn retire(&mut self, index: usize, epoch: u32, backup: &Path) -> anyhow::Result<()> {
         let (dir, epoch, backup) =
@@ -160,7 +178,7 @@ impl Cluster {
         let (name, config) = (node.name.clone(), node.config.display().to_string());
         loop {
             self.stop(index).await?;
-            let retire = ["node", "retire", "--even-so", "--config", &config, "--epoch", &epoch, &backup];
+            let retire = ["node", "retire", "--config", &config, "--epoch", &epoch, &backup];
             let retired = run("fairpostctl", retire, b"").await?;
             self.launch(index)?;
             if retired.code == Some(0) {

@@ -127,10 +127,10 @@ async fn a_cluster_outlives_ten_years() {
 
     // The first day's mails open, and are proven, by the first trust file and the last.
     let client = last.client(1).unwrap();
-    for sealed in [&mut opened, &mut waiting] {
+    for (sealed, is_handed_over) in [(&mut opened, false), (&mut waiting, true)] {
         assert_eq!(open(&client, &people, sealed).await.unwrap(), mail());
         let report = prove(&client, &people, sealed).await.unwrap();
-        assert_eq!((report.verdict, report.epoch), (Verdict::Released, 0));
+        assert_eq!((report.verdict, report.epoch > 0), (Verdict::Released, is_handed_over));
         let (proof, _) = client.proof(&people.sender, sealed, Default::default()).await.unwrap();
         for trust in [&first, &last.trust] {
             assert_eq!(fairpost::verify::verify(&proof, trust).unwrap().verdict, Verdict::Released);

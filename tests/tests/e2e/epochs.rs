@@ -1,5 +1,6 @@
 //! From one epoch of a cluster to the next, by real processes.
 
+mod hand_over;
 mod interrupted;
 mod retire;
 mod rogue;
@@ -7,14 +8,15 @@ mod rogue;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fairpost_api::v1::EndEpochRequest;
+use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::{EndEpochRequest, ListRevocationsRequest};
 use fairpost_ops::change::{self, Plan};
 use fairpost_ops::operator::{self, Operator};
 use fairpost_proto::ceremony::NewShares;
 use fairpost_proto::change::ApprovedChange;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove, run};
+use fairpost_tests::{Cluster, People, Settings, beginning, begun, eventually, mail, open, prove, run};
 
 use crate::loss::ctl;
 
@@ -33,23 +35,28 @@ async fn fine(dir: &str) {
     eventually("a cluster with nothing wrong", probe).await.unwrap();
 }
 
-/// The servers of the next epoch, which has begun.
-async fn follow(cluster: &Cluster, names: &[&str]) -> Cluster {
+/// The servers of the next epoch, and when that begins.
+async fn launched(cluster: &Cluster, names: &[&str]) -> (Cluster, Timestamp) {
     let mut next = cluster.successor(names).await.unwrap();
     for server in 0..names.len() {
         next.launch(server).unwrap();
     }
     let applied = cluster.apply(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}\n{}\n{}", next.log(0), cluster.log(0));
-    let trust = next.trust.to_bytes();
-    // Whoever does it again gets the same.
-    let again = cluster.apply(&mut next).await.unwrap();
-    assert_eq!((again.code, &again.out), (Some(0), &applied.out), "{again:?}");
-    assert_eq!(next.trust.to_bytes(), trust);
     for server in 0..names.len() {
         next.ready(server).await.unwrap();
     }
-    begun(&applied).await;
+    (next, beginning(&applied))
+}
+
+/// The same once the old servers have handed over, and all but these have erased their shares.
+async fn follow(cluster: &Cluster, names: &[&str], dead: &[&str]) -> Cluster {
+    let (mut next, from) = launched(cluster, names).await;
+    next.handed_over(dead).await.unwrap();
+    // Whoever applies the change again gets the same.
+    let (trust, again) = (next.trust.to_bytes(), cluster.apply(&mut next).await.unwrap());
+    assert_eq!((again.code, beginning(&again), next.trust.to_bytes()), (Some(0), from, trust), "{again:?}");
+    begun(&again).await;
     next
 }
 
@@ -64,7 +71,7 @@ async fn members_change_again_and_again() {
 
     // A lost server is replaced.
     first.kill(3).unwrap();
-    let mut second = follow(&first, &["n1", "n2", "n3", "n5"]).await;
+    let mut second = follow(&first, &["n1", "n2", "n3", "n5"], &["n4"]).await;
     let mut behind = seal(&first);
     // The client of the first day goes on.
     assert_eq!(open(&old, &people, &mut behind).await.unwrap(), mail());
@@ -73,7 +80,7 @@ async fn members_change_again_and_again() {
     assert!(old.post(&people.sender, &behind).await.is_ok(), "each server confirms what it is shown");
 
     // All shares are renewed. Each epoch's servers answer for the others' exchanges.
-    let mut third = follow(&second, &["n1", "n2", "n3", "n5"]).await;
+    let mut third = follow(&second, &["n1", "n2", "n3", "n5"], &[]).await;
     let new = third.client(3).unwrap();
     assert_eq!(open(&new, &people, &mut under_way).await.unwrap(), mail());
     let mut last = seal(&first);
@@ -88,17 +95,18 @@ async fn members_change_again_and_again() {
     );
 
     // The newest epoch needs nobody of those before, and stands a loss of its own.
-    for server in 0..3 {
-        first.kill(server).unwrap();
-        second.kill(server).unwrap();
-    }
+    (0..3).for_each(|server| first.kill(server).unwrap());
+    (0..4).for_each(|server| second.kill(server).unwrap());
     third.kill(0).unwrap();
     let mut alone = seal(&third);
     assert_eq!(open(&new, &people, &mut alone).await.unwrap(), mail());
     assert_eq!(prove(&new, &people, &mut alone).await.unwrap().verdict, Verdict::Released);
-    // But mails of the epochs before wait for their servers, and operators hear of that.
-    let status = third.ctl("status").await.unwrap();
-    assert!(String::from_utf8_lossy(&status.out).contains("alarm    epoch 1 decides nothing"), "{status:?}");
+    // But proofs of the epochs before wait for their servers, and operators hear of that.
+    let alarms = async || {
+        let status = String::from_utf8(third.ctl("status").await.ok()?.out).ok()?;
+        status.contains("alarm    no server of epoch 1 answers").then_some(())
+    };
+    eventually("the alarm", alarms).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,12 +207,14 @@ async fn a_cancelled_change_is_never_applied() {
     )
     .await;
     let status = cluster.ctl("status").await.unwrap();
-    assert!(
-        String::from_utf8_lossy(&status.out).contains("in epoch 0: n1: its share is closed"),
-        "{status:?}"
-    );
-    ctl(0, &open).await;
+    // On a slow machine the old epoch is over by now.
+    let old = std::fs::read_to_string(Path::new(&config).with_file_name("share.toml")).unwrap();
+    let is_closed = String::from_utf8_lossy(&status.out).contains("in epoch 0: n1: its share is closed");
+    assert!(is_closed || !old.contains("share = "), "{status:?}");
+    // A share that is closed is erased all the same, and then nothing is owed for it.
+    cluster.handed_over(&[]).await.unwrap();
     fine(&dir).await;
+    assert!(ctl(0, &open).await.contains("the share is erased"));
 
     let late = ctl(1, &["change", "cancel", "--dir", &dir, &change]).await;
     assert!(late.contains("too late"), "{late}");
@@ -256,15 +266,28 @@ async fn a_revoked_certificate_opens_no_further_mail() {
     std::fs::write(&sender, &people.sender.chain().unwrap().certificates()[0]).unwrap();
     let crl = revocation_list(&cluster.path().join("ca"), &sender).display().to_string();
     ctl(2, &["cert", "revoke", "--dir", &dir, &certificate, &crl]).await;
-    let revoked = ctl(0, &["cert", "revoke", "--dir", &dir, &sender.display().to_string(), &crl]).await;
-    assert!(revoked.contains("is revoked in epoch 0"), "{revoked}");
 
     // The next epoch knows of it, too.
+    let first = format!("{dir}/first.trust");
+    std::fs::copy(&trust, &first).unwrap();
     begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
     let mut new = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     for mail_of in [&mut later, &mut new] {
         assert!(open(&client, &people, mail_of).await.is_err());
     }
+
+    // What only the old epoch is told, its servers hand on.
+    let revoked =
+        ctl(0, &["cert", "revoke", "--dir", &dir, "--cluster", &first, &sender.display().to_string(), &crl])
+            .await;
+    assert!(revoked.contains("is revoked in epoch 0"), "{revoked}");
+    let known = async || {
+        let listed = AdminClient::new(cluster.operator_channel(0).ok()?)
+            .list_revocations(ListRevocationsRequest {})
+            .await;
+        (listed.ok()?.into_inner().revocations.len() == 2).then_some(())
+    };
+    eventually("both revocations in the next epoch", known).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

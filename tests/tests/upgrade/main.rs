@@ -211,6 +211,7 @@ async fn released_clients_outlive_their_servers() {
         cluster.ready(node).await.unwrap();
     }
     begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    cluster.handed_over(&[]).await.unwrap();
     desk.open(&old, &waiting).await;
     desk.open(&old, &desk.seal(&old).await).await;
 
@@ -220,12 +221,12 @@ async fn released_clients_outlive_their_servers() {
     for node in 0..4 {
         cluster.retire(node, 0, &backup).await.unwrap();
     }
-    for name in [&proved, &waiting] {
-        desk.open(&old, name).await;
-        desk.prove(&old, name).await;
+    desk.open(&old, &proved).await;
+    desk.prove(&old, &proved).await;
+    // What the next epoch has decided, they open and judge; to fetch its proof they need the new trust file.
+    for name in [waiting, desk.seal(&old).await] {
+        desk.open(&old, &name).await;
+        desk.prove(&new, &name).await;
+        desk.judge(&old, &name).await;
     }
-    let later = desk.seal(&old).await;
-    desk.open(&old, &later).await;
-    desk.prove(&new, &later).await;
-    desk.judge(&old, &later).await;
 }

@@ -40,6 +40,7 @@ pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now:
     alarms.extend(ailing.map(|(node, text)| of(kind::ailing(node))((&node.name, text))));
     alarms.extend(epochs(view, answers).map(of(Kind::Epoch)));
     alarms.extend(half_ended(answers).map(of(Kind::Epoch)));
+    alarms.extend(unerased(answers, now).map(of(Kind::Epoch)));
     alarms.extend(unretired(view, answers, now).map(of(Kind::Epoch)));
     alarms.extend(leaders(answers).map(whole(Kind::Leaders)));
     alarms.extend(clocks(view, answers).map(whole(Kind::Clock)));
@@ -121,7 +122,20 @@ fn half_ended<'a>(answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a s
     })
 }
 
-/// Who still relies on the epoch before, whose last deadline is over: each share of it that is left is a part of the key.
+/// Who still has its share long after the end of its epoch: each one that is left is a part of the key.
+fn unerased<'a>(answers: &[(&'a str, &Answer)], now: Timestamp) -> impl Iterator<Item = (&'a str, String)> {
+    answers.iter().filter_map(move |(name, answer)| {
+        let next = answer.status.next_epoch.filter(|next| next.is_agreed && !next.is_share_erased)?;
+        let from = Timestamp::from_millis(next.from_millis)?;
+        let text = format!("{name} has not erased its share, and its epoch has ended at {from}");
+        (from.plus(ERASED_WITHIN) <= now).then_some((*name, text))
+    })
+}
+
+/// How long the hand-over to the next epoch may take.
+const ERASED_WITHIN: fairpost_proto::ids::Span = fairpost_proto::ids::Span::from_seconds(900);
+
+/// Who still relies on the servers of the epoch before, whose last deadline is over.
 fn unretired<'a>(
     view: &View,
     answers: &[(&'a str, &Answer)],

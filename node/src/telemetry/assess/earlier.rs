@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::alarms::Found;
 use super::{Kind, Members, Probe, Report, State, acknowledged};
 
-/// An earlier epoch whose servers still decide.
+/// An earlier epoch whose servers have not retired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct EarlierEpoch {
     pub epoch: u32,
@@ -15,6 +15,10 @@ pub struct EarlierEpoch {
     pub until: String,
     /// None if its servers do not know whoever asks: an operator who came later.
     pub quorum: Option<Members>,
+    /// Whether a quorum of the next epoch decides what this one has left. Then its servers only answer for what they have decided.
+    pub is_handed_over: bool,
+    /// The members that do not say that their share is erased.
+    pub shares_left: Vec<String>,
 }
 
 /// The servers of one epoch, and what they have answered.
@@ -39,6 +43,24 @@ impl Probed {
         let alike =
             said.chunk_by(|one, other| one == other).find(|alike| alike.len() > self.view.quorum().f())?;
         alike.first().copied().flatten().and_then(Timestamp::from_millis)
+    }
+
+    /// Whether a quorum decides what the epoch before has left.
+    fn has_taken_over(&self) -> bool {
+        let answers = self.probes.iter().filter_map(|probe| probe.outcome.as_ref().ok());
+        answers.filter(|answer| answer.status.has_taken_over).count() >= self.view.quorum().q()
+    }
+
+    fn shares_left(&self) -> Vec<String> {
+        let is_erased = |name: &str| {
+            let answer = self
+                .probes
+                .iter()
+                .find(|probe| probe.name == name)
+                .and_then(|probe| probe.outcome.as_ref().ok());
+            answer.and_then(|answer| answer.status.next_epoch).is_some_and(|next| next.is_share_erased)
+        };
+        self.view.members().iter().map(|member| member.name.clone()).filter(|name| !is_erased(name)).collect()
     }
 
     /// In order, so those who have retired it come first.
@@ -68,14 +90,16 @@ impl Report {
         for (later, earlier) in std::iter::once(newest).chain(earlier).zip(earlier) {
             let Some(until) = later.before_until().filter(|until| *until > now) else { break };
             let own = (!earlier.probes.is_empty()).then(|| Self::new(&earlier.view, &earlier.probes, now));
-            let quorum = own.as_ref().map(|own| own.quorum);
+            let (quorum, is_handed_over) = (own.as_ref().map(|own| own.quorum), later.has_taken_over());
             report.earlier_epochs.push(EarlierEpoch {
                 epoch: earlier.view.epoch(),
                 until: until.to_string(),
                 quorum,
+                is_handed_over,
+                shares_left: earlier.shares_left(),
             });
             let kept = |name: &str| later.keeps(&earlier.view, name) && newest.keeps(&earlier.view, name);
-            found.extend(own.into_iter().flat_map(|own| own.of_earlier_epoch(until, kept)));
+            found.extend(own.into_iter().flat_map(|own| own.of_earlier_epoch(until, is_handed_over, kept)));
         }
         if !found.is_empty() && report.state == State::Fine {
             report.state = State::Degraded;
@@ -86,14 +110,25 @@ impl Report {
     }
 
     /// What of this report on an earlier epoch alarms those who look after the newest.
-    fn of_earlier_epoch(self, until: Timestamp, kept: impl Fn(&str) -> bool) -> Vec<Found> {
+    fn of_earlier_epoch(
+        self,
+        until: Timestamp,
+        is_handed_over: bool,
+        kept: impl Fn(&str) -> bool,
+    ) -> Vec<Found> {
         let (epoch, Members { usable, quorum, .. }) = (self.epoch, self.quorum);
-        let stopped = matches!(self.state, State::NoQuorum | State::Unreached).then(|| {
-            let text = format!(
-                "epoch {epoch} decides nothing, and its mails may be accepted until {until}: {usable} of its servers can sign, and it takes {quorum} and a leader"
-            );
-            (Kind::Epoch, None, text)
-        });
+        let stopped = if is_handed_over {
+            self.nodes.iter().all(|node| node.error.is_some()).then(|| {
+                format!("no server of epoch {epoch} answers: its verdicts and proofs can't be had until one does, or it has retired")
+            })
+        } else {
+            matches!(self.state, State::NoQuorum | State::Unreached).then(|| {
+                format!(
+                    "epoch {epoch} decides nothing, and its mails may be accepted until {until}: {usable} of its servers can sign, and it takes {quorum} and a leader"
+                )
+            })
+        };
+        let stopped = stopped.map(|text| (Kind::Epoch, None, text));
         let alarms = self.alarm_details.into_iter().filter_map(|alarm| {
             let kind = Kind::parse(alarm.alarm?)?;
             // A member's servers have one machine and one certificate, of which the newest has told.
@@ -107,6 +142,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_api::v1::NextEpoch;
+
     use super::super::tests::{NOW, answer, down, view, well};
     use super::*;
 
@@ -141,6 +178,31 @@ mod tests {
     }
 
     #[test]
+    fn a_handed_over_epoch_needs_one_server() {
+        let report = |gone: usize, is_share_erased: bool| {
+            let (mut newest, mut before) = (well(), well());
+            for place in 0..4 {
+                let status = &mut answer(&mut newest, place).status;
+                (status.epoch_before_until_millis, status.has_taken_over) = (Some(NOW.millis() + 1000), true);
+                let from_millis = NOW.millis() - 900_000;
+                let next =
+                    NextEpoch { from_millis, is_agreed: true, is_share_erased, ..NextEpoch::default() };
+                answer(&mut before, place).status.next_epoch = Some(next);
+            }
+            (0..gone).for_each(|place| down(&mut before, place));
+            let [newest, before] = [newest, before].map(|probes| Probed { view: view(), probes });
+            Report::with_earlier(&newest, &[before], NOW)
+        };
+        let done = report(0, true);
+        assert_eq!((done.state, done.earlier_epochs[0].shares_left.len()), (State::Fine, 0));
+        let one_left = report(3, true);
+        assert_eq!(one_left.earlier_epochs[0].shares_left, ["n1", "n2", "n3"]);
+        assert!(one_left.alarms.iter().all(|alarm| alarm.contains("does not answer")), "{one_left:?}");
+        assert!(report(4, true).alarms[0].starts_with("no server of epoch 0 answers"));
+        assert!(report(0, false).alarms[0].starts_with("in epoch 0: n1 has not erased its share"));
+    }
+
+    #[test]
     fn one_last_server_names_the_epoch_before() {
         let mut probed = Probed { view: view(), probes: well() };
         answer(&mut probed.probes, 0).status.epoch_before_until_millis = Some(NOW.millis());
@@ -150,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_past_their_last_deadline_alarm() {
+    fn servers_past_their_last_deadline_alarm() {
         let overdue = report(1, NOW.millis(), &[]);
         assert_eq!((overdue.state, overdue.alarms.len()), (State::Degraded, 1));
         assert!(overdue.alarms[0].starts_with("n1 has not retired epoch 0"), "{overdue:?}");

@@ -76,7 +76,9 @@ fn once(change: impl FnOnce(&mut [Probe])) -> Report {
 
 #[test]
 fn an_epoch_that_ends_by_halves_alarms() {
-    let next = |is_agreed| Some(fairpost_api::v1::NextEpoch { from_millis: NOW.millis(), is_agreed });
+    let next = |is_agreed| {
+        Some(fairpost_api::v1::NextEpoch { from_millis: NOW.millis(), is_agreed, ..Default::default() })
+    };
     let half = once(|probes| status(probes, 0).next_epoch = next(false));
     assert_eq!((half.state, &half.next_epoch_from), (State::Degraded, &None));
     assert!(half.alarms[0].contains("n1 has signed that its epoch ends at 2027-01-15T08:00:00Z"), "{half:?}");

@@ -204,7 +204,7 @@ impl<F: Facts> Engine<F> {
             return Err(Closed("it writes what it has decided before".into()).into());
         }
         let (contested, stated) = self.look_at(exchange)?;
-        if !self.past.facts.is_of_this_epoch(exchange)? {
+        if contested.last.is_some() && !self.past.facts.is_of_this_epoch(exchange)? {
             return Err(Refusal::OtherEpoch.into());
         }
         let signed = self.past.facts.signed(exchange, round)?;

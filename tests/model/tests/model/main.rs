@@ -14,6 +14,7 @@
 mod machine;
 
 mod epochs;
+mod hand_over;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;

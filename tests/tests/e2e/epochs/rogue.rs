@@ -8,8 +8,9 @@ use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::epochs_server::{Epochs, EpochsServer};
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
-    EndEpochResponse, GetNextCardRequest, GetNextCardResponse, OpenOldShareRequest, OpenOldShareResponse,
-    PrepareEpochRequest, PrepareEpochResponse, ReshareRequest, ReshareResponse,
+    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetNextCardRequest, GetNextCardResponse,
+    OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
+    ReshareResponse,
 };
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
@@ -119,6 +120,10 @@ impl Epochs for Rogue {
     }
 
     async fn end_epoch(&self, _: Request<EndEpochRequest>) -> Answer<EndEpochResponse> {
+        nothing()
+    }
+
+    async fn get_claims(&self, _: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
         nothing()
     }
 

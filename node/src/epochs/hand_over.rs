@@ -1,0 +1,303 @@
+//! A server whose epoch has ended leaves its undecided exchanges to the next one, and erases its share.
+//!
+//! # Specification
+//!
+//! 1. **Stop.** When the next epoch begins, the server has nothing new ordered. It first needs to know what the epoch before has left to it.
+//! 2. **Close.** Once it has all that the leader has ordered, it writes its [claims](Claims): what it has voted for, what stands in its ledger, and
+//!    what earlier epochs have not left. It votes for nothing else from then on. The next epoch [takes over](super::take_over) what a quorum leaves.
+//! 3. **Settle.** It has the token of each exchange that it may have voted for.
+//! 4. **Erase**, once a quorum has settled. Each certificate has an honest voter among those, and that one has the token.
+//!
+//! Waiting for the leader decides nothing. It has honest members claim the same: an exchange that only some of them claim may get no verdict.
+//!
+//! # Guarantees
+//!
+//! - No exchange is decided by two epochs, and none loses its token (the model `hand_over`; e2e test `no_mail_is_decided_on_both_sides`).
+//! - The next epoch needs no old server for what was open (e2e test `open_mails_outlive_the_old_servers`).
+
+use std::future::pending;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
+use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::trust::Trust;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::elsewhere::Elsewhere;
+use super::known::{self, Files};
+use super::revocations;
+use super::take_over::TakeOver;
+use super::waiting::{self, Pauses, persist};
+use crate::consensus::{self, sequencer};
+use crate::host::halt::halted;
+use crate::ledger::{Claims, Stage};
+use crate::members::MemberClients;
+use crate::store::{self, Ledger};
+use crate::witness;
+
+/// How long a server waits for the leader to stop, beyond the skew. By then no honest server has anything ordered.
+const LEADER_TIME: Duration = Duration::from_secs(20);
+/// How long a member may take to say how it is.
+const ANSWER: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Files(#[from] known::Error),
+    #[error(transparent)]
+    Ledger(#[from] store::Error),
+    #[error(transparent)]
+    Witness(#[from] witness::Error),
+}
+
+pub struct Options {
+    pub index: u16,
+    pub trust: Arc<Trust>,
+    pub files: Files,
+    pub ledger: Ledger,
+    pub witness: witness::Handle,
+    pub consensus: consensus::Handle,
+    pub sequencer: sequencer::Handle,
+    pub peers: Arc<MemberClients>,
+    pub credentials: Credentials,
+    pub elsewhere: Elsewhere,
+    /// The newest trust that this server knows.
+    pub newest: watch::Receiver<Arc<Trust>>,
+}
+
+/// This server's part at both ends of its epoch. Clones are the same.
+#[derive(Clone)]
+pub struct HandOver {
+    own: Arc<Options>,
+    is_settled: Arc<AtomicBool>,
+}
+
+impl HandOver {
+    pub fn new(options: Options) -> Self {
+        let is_settled = Arc::new(options.files.is_settled().into());
+        Self { own: Arc::new(options), is_settled }
+    }
+
+    /// What comes after this epoch, and how far this server is with it.
+    pub fn next_epoch(&self) -> Option<NextEpoch> {
+        let tenure = self.own.ledger.tenure();
+        tenure.ends().map(|end| NextEpoch {
+            from_millis: end.with.millis(),
+            is_agreed: end.is_agreed,
+            has_stopped: !matches!(tenure.stage(), Stage::Deciding),
+            is_settled: self.is_settled.load(Ordering::Relaxed),
+            is_share_erased: self.own.witness.is_share_erased(),
+        })
+    }
+
+    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+        let ending = async {
+            tokio::select! {
+                () = self.take_over() => {}
+                () = self.end() => {}
+            }
+            tokio::join!(self.close(), self.erase());
+        };
+        let all = async { tokio::join!(self.hear_of_take_over(), self.hand_on_revocations(), ending) };
+        tokio::select! {
+            () = halted(&mut stop) => {}
+            _ = Box::pin(all) => {}
+        }
+    }
+
+    /// Fetches the claims of the epoch before, and never ends. Who has closed goes on by those that it had then.
+    async fn take_over(&self) {
+        let Options { trust, files, ledger, credentials, elsewhere, .. } = &*self.own;
+        let (own, tenure) = (trust.view(), ledger.tenure());
+        let is_done = matches!(tenure.stage(), Stage::Closed(_))
+            || elsewhere.is_before_over() && tenure.has_taken_over();
+        let begun = files.own().ok().flatten().filter(|begun| !begun.is_after_loss() && !is_done);
+        if let Some((begun, before)) =
+            begun.zip(own.epoch().checked_sub(1).and_then(|before| trust.view_of(before)))
+        {
+            waiting::until(begun.from).await;
+            TakeOver { before, own, files, tenure, credentials }.run().await;
+        }
+        pending().await
+    }
+
+    /// Lets exchanges of earlier epochs be ordered once a quorum can vote for them.
+    async fn hear_of_take_over(&self) {
+        let tenure = self.own.ledger.tenure();
+        tenure.taken_over().await;
+        self.quorum_says(|| true, |status| status.has_taken_over).await;
+        tenure.quorum_has_taken_over();
+        info!("this epoch decides the exchanges that the one before has left");
+    }
+
+    /// Waits until the next epoch has its view, and gives the trust with it.
+    async fn next(&self) -> Arc<Trust> {
+        let (own, mut newest) = (self.own.trust.view().epoch(), self.own.newest.clone());
+        let next = newest.wait_for(|newest| newest.view().epoch() > own).await.map(|next| Arc::clone(&next));
+        let Ok(next) = next else { return pending().await };
+        next
+    }
+
+    async fn hand_on_revocations(&self) {
+        let Options { index, trust, ledger, credentials, .. } = &*self.own;
+        if let Some(own) = trust.view().members().get(usize::from(*index)) {
+            revocations::hand_on(ledger, self.next().await.view(), own.key_id(), credentials).await;
+        }
+    }
+
+    /// Waits until this epoch has ended, and this server knows what is its to hand over.
+    async fn end(&self) {
+        let Options { trust, ledger, elsewhere, .. } = &*self.own;
+        self.next().await;
+        let Some(end) = ledger.tenure().ends() else { return pending().await };
+        if trust.view().epoch() > 0 && !elsewhere.is_before_over() {
+            ledger.tenure().taken_over().await;
+        }
+        waiting::until(end.with).await;
+    }
+
+    async fn close(&self) {
+        let Options { ledger, witness, sequencer, .. } = &*self.own;
+        if matches!(ledger.tenure().stage(), Stage::Closed(_)) {
+            return;
+        }
+        let ordering = sequencer.pause().await;
+        ledger.tenure().reach(Stage::Stopped);
+        drop(ordering);
+        let pauses = Pauses::new();
+        // Only a server that may sign knows all that it has signed.
+        while !witness.may_sign() {
+            pauses.pause().await;
+        }
+        self.catch_up().await;
+        let _voting = witness.pause_voting().await;
+        ledger.tenure().reach(Stage::Closing);
+        let own = self.clone();
+        let claims = persist("writing this server's claims", move || own.write_claims()).await;
+        info!(bytes = claims.size(), "has closed: the next epoch decides what this server does not claim");
+        ledger.tenure().reach(Stage::Closed(Arc::new(claims)));
+    }
+
+    /// Waits until the leader has stopped, and all that it has ordered is here; or until that is not to be expected.
+    async fn catch_up(&self) {
+        let Options { index, trust, ledger, consensus, .. } = &*self.own;
+        let patience = LEADER_TIME + Duration::from_millis(trust.view().parameters().skew.millis());
+        let pauses = Pauses::new();
+        while pauses.waited() < patience {
+            let raft = consensus.status();
+            let is_level = match raft.leader.and_then(|leader| u16::try_from(leader).ok()) {
+                Some(leader) if leader == *index => raft.applied_index >= raft.last_log_index,
+                Some(leader) => self.ask(leader).await.is_some_and(|said| {
+                    let has_stopped = said.next_epoch.is_some_and(|next| next.has_stopped);
+                    has_stopped && said.applied_index >= said.last_log_index && ledger.last() >= said.sequence
+                }),
+                None => false,
+            };
+            if is_level {
+                return;
+            }
+            pauses.pause().await;
+        }
+        warn!("no leader says where this epoch's log ends: this server closes with what it has");
+    }
+
+    fn write_claims(&self) -> Result<Claims, Error> {
+        let Options { files, ledger, witness, .. } = &*self.own;
+        let (voted, (since, mut claimed)) = (witness.all_voted()?, ledger.tenure().claimed_before()?);
+        for sequence in 1..=ledger.last() {
+            let leaves = ledger.block_once(sequence)?.into_iter().flat_map(|block| block.leaves);
+            claimed.extend(
+                leaves.map(|leaf| leaf.exchange).filter(|exchange| voted.binary_search(exchange).is_err()),
+            );
+        }
+        claimed.extend(voted);
+        Ok(files.put_claims(&Claims::encode(since, claimed))?)
+    }
+
+    async fn erase(&self) {
+        if !self.own.files.is_settled() {
+            let is_settled = |status: &NodeStatus| status.next_epoch.is_some_and(|next| next.is_settled);
+            let mut heard = pin!(self.quorum_says(|| self.is_settled.load(Ordering::Relaxed), is_settled));
+            tokio::select! {
+                () = &mut heard => {}
+                () = self.settle() => heard.await,
+            }
+            let files = self.own.files.clone();
+            persist("keeping that this epoch is settled", move || files.put_settled()).await;
+            self.is_settled.store(true, Ordering::Relaxed);
+        }
+        let witness = self.own.witness.clone();
+        persist("erasing the share", move || witness.erase_share()).await;
+        if self.own.witness.is_share_erased() {
+            info!("the share is erased: this server only answers for what its epoch has decided");
+        } else {
+            warn!("the share is needed no more, and this server can't erase it on disk: retire the epoch");
+        }
+    }
+
+    /// Waits for the tokens of all that this server claims. [`witness::copies`] gets those that are missing.
+    async fn settle(&self) {
+        let (claims, own) = (self.own.ledger.tenure().closed().await, self.clone());
+        let mut lacking = persist("looking for tokens", move || own.lacking(claims.exchanges())).await;
+        let pauses = Pauses::new();
+        while !lacking.is_empty() {
+            pauses.pause().await;
+            let own = self.clone();
+            lacking = persist("looking for tokens", move || own.lacking(lacking.into_iter().map(Ok))).await;
+        }
+        self.is_settled.store(true, Ordering::Relaxed);
+    }
+
+    /// Those of these exchanges that have no token here, and that this server has voted for, or still may.
+    fn lacking(
+        &self,
+        exchanges: impl Iterator<Item = io::Result<ExchangeId>>,
+    ) -> Result<Vec<ExchangeId>, Error> {
+        let (Options { ledger, witness, .. }, mut lacking) = (&*self.own, Vec::new());
+        for exchange in exchanges {
+            let exchange = exchange?;
+            let may_vote = || match ledger.exchange(&exchange)? {
+                Some(held) => Ok::<_, Error>(ledger.tenure().votes_for(&held.nro)),
+                // Else it was in a branch that this server has left, and may come again.
+                None => Ok(!ledger.tenure().is_claimed_before(&exchange)),
+            };
+            if witness.token(&exchange)?.is_none() && (witness.has_voted(&exchange)? || may_vote()?) {
+                lacking.push(exchange);
+            }
+        }
+        Ok(lacking)
+    }
+
+    /// Waits until a quorum of this epoch has said something that stays true: this server by `own`, the others by their status.
+    async fn quorum_says(&self, own: impl Fn() -> bool, says: impl Fn(&NodeStatus) -> bool) {
+        let (quorum, own, says) = (self.own.trust.view().quorum(), &own, &says);
+        let each = (0..).take(quorum.n()).map(|member: u16| async move {
+            let pauses = Pauses::new();
+            while !if member == self.own.index {
+                own()
+            } else {
+                self.ask(member).await.is_some_and(|status| says(&status))
+            } {
+                pauses.pause().await;
+            }
+        });
+        each.collect::<FuturesUnordered<_>>().take(quorum.q()).count().await;
+    }
+
+    async fn ask(&self, member: u16) -> Option<NodeStatus> {
+        let mut client = self.own.peers.admin(member)?;
+        let status =
+            timeout(ANSWER, client.get_node_status(GetNodeStatusRequest {})).await.ok()?.ok()?.into_inner();
+        (status.epoch == self.own.trust.view().epoch()).then_some(status)
+    }
+}

@@ -1,0 +1,49 @@
+//! A member that stays hands its epoch's revocations on to its next server: the operator who led the change may be gone, or revoke later.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::RevokeCertificateRequest;
+use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_proto::ids::{Digest, KeyId};
+use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_proto::view::View;
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+use super::member::timed;
+use super::waiting::{Pauses, persist};
+use crate::members::calls::connect;
+use crate::store::Ledger;
+
+/// How often the ledger is looked at for new ones, at most.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// Hands on each revocation that the ledger has or gets, for as long as it is polled.
+pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credentials: &Credentials) {
+    let server = next.member_by_key(own).and_then(|(_, member)| connect(member, credentials).ok());
+    let Some(mut server) = server.map(AdminClient::new) else { return };
+    let (mut entries, mut done) = (ledger.watch(), HashSet::new());
+    loop {
+        let read = ledger.clone();
+        let all = persist("reading revocations", move || read.revocations()).await;
+        for revocation in all.into_iter().filter(|revocation| done.insert(Digest::of(revocation))) {
+            if let Err(problem) =
+                ApprovedRevocation::parse(&revocation).and_then(|approved| approved.agreed(next))
+            {
+                warn!(%problem, "a certificate has to be revoked again: the next epoch has other operators or authorities");
+                continue;
+            }
+            let (request, pauses) = (RevokeCertificateRequest { revocation }, Pauses::new());
+            while let Err(status) = server.revoke_certificate(timed(request.clone())).await {
+                debug!(%status, "the next server has not taken a revocation yet");
+                pauses.pause().await;
+            }
+        }
+        sleep(EVERY).await;
+        if entries.changed().await.is_err() {
+            return;
+        }
+    }
+}

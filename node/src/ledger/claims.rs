@@ -1,0 +1,233 @@
+//! A member's claims: all exchanges that it has voted for, or still may, when its epoch closes.
+//!
+//! # Specification
+//!
+//! A file, the same at the member and at the next epoch's servers: [`TAG`]; a time in milliseconds, 8 bytes, big-endian; the exchanges' ids,
+//! ascending; and the SHA-256 of all that. The claims say nothing of exchanges that were created until that time.
+//!
+//! The file stays on disk, and is searched there: an epoch may have decided many millions.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use sha2::{Digest as _, Sha256};
+
+/// How the file begins.
+pub const TAG: &[u8; 24] = b"fairpost/claims/v1\0\0\0\0\0\0";
+/// The bytes of the head, of an id and of the digest.
+const RECORD: u64 = 32;
+/// How many ids are read at a time by whoever reads all.
+const TOGETHER: u64 = 2048;
+
+#[derive(Debug)]
+pub struct Claims {
+    file: File,
+    since: Timestamp,
+    count: u64,
+}
+
+fn damaged(problem: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, format!("these are no claims: {problem}"))
+}
+
+impl Claims {
+    /// The file for these exchanges, of all that were created after `since`.
+    pub fn encode(since: Timestamp, mut exchanges: Vec<ExchangeId>) -> Vec<u8> {
+        exchanges.sort_unstable();
+        exchanges.dedup();
+        let mut bytes = [&TAG[..], &since.millis().to_be_bytes()].concat();
+        bytes.reserve_exact((exchanges.len() + 1) * RECORD as usize);
+        bytes.extend(exchanges.iter().flat_map(ExchangeId::as_bytes));
+        let digest = Sha256::digest(&bytes);
+        bytes.extend(digest);
+        bytes
+    }
+
+    /// Reads all of the file once: an exchange that is missing in it could be decided twice.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidData`] if it is something else, or not whole.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
+        let size = file.metadata()?.len();
+        let count = (size / RECORD).checked_sub(2).filter(|_| size % RECORD == 0);
+        let count = count.ok_or_else(|| damaged("the end is cut off"))?;
+        let head = record(&file, 0)?;
+        let since = head.strip_prefix(TAG).and_then(|millis| millis.try_into().ok());
+        let since = since.map(u64::from_be_bytes).and_then(Timestamp::from_millis);
+        let claims = Self { file, since: since.ok_or_else(|| damaged("the head is another one"))?, count };
+        let (mut digest, mut before) = (Sha256::new_with_prefix(head), None);
+        for exchange in claims.exchanges() {
+            let exchange = exchange?;
+            if before.replace(exchange) >= Some(exchange) {
+                return Err(damaged("the ids do not ascend"));
+            }
+            digest.update(exchange.as_bytes());
+        }
+        let is_whole = <[u8; 32]>::from(digest.finalize()) == record(&claims.file, count + 1)?;
+        if is_whole { Ok(claims) } else { Err(damaged("the digest at the end is another one")) }
+    }
+
+    /// The file's size.
+    pub const fn size(&self) -> u64 {
+        (self.count + 2) * RECORD
+    }
+
+    /// At most so many of the file's bytes, from this one on.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn piece(&self, offset: u64, most: u64) -> io::Result<Vec<u8>> {
+        let mut piece = vec![0; self.size().saturating_sub(offset).min(most) as usize];
+        self.file.read_exact_at(&mut piece, offset.min(self.size()))?;
+        Ok(piece)
+    }
+
+    /// All exchanges, ascending.
+    pub fn exchanges(&self) -> impl Iterator<Item = io::Result<ExchangeId>> {
+        (0..self.count).step_by(TOGETHER as usize).flat_map(|first| {
+            match self.piece((first + 1) * RECORD, (self.count - first).min(TOGETHER) * RECORD) {
+                Ok(piece) => piece.as_chunks().0.iter().map(|id| Ok(ExchangeId::new(*id))).collect(),
+                Err(error) => vec![Err(error)],
+            }
+        })
+    }
+
+    /// Whether the exchange is claimed.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn has(&self, exchange: &ExchangeId) -> io::Result<bool> {
+        let (mut low, mut high) = (0, self.count);
+        while low < high {
+            let middle = low.midpoint(high);
+            match record(&self.file, middle + 1)?.cmp(exchange.as_bytes()) {
+                Ordering::Equal => return Ok(true),
+                Ordering::Less => low = middle + 1,
+                Ordering::Greater => high = middle,
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the member has never voted for this exchange, and never will. What can't be read says no such thing.
+    pub fn leaves(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
+        created > self.since && self.has(exchange).is_ok_and(|has| !has)
+    }
+}
+
+fn record(file: &File, place: u64) -> io::Result<[u8; 32]> {
+    let mut record = [0; 32];
+    file.read_exact_at(&mut record, place * RECORD)?;
+    Ok(record)
+}
+
+/// What several members' claims amount to: a quorum leaves each exchange that was created after this time, but for these. None if they are too few.
+///
+/// # Errors
+///
+/// If the disk fails.
+pub fn together(mut all: Vec<&Claims>, quorum: usize) -> io::Result<Option<(Timestamp, Vec<ExchangeId>)>> {
+    all.sort_by_key(|claims| claims.since);
+    let Some(since) = quorum.checked_sub(1).and_then(|last| Some(all.get(last)?.since)) else {
+        return Ok(None);
+    };
+    all.retain(|claims| claims.since <= since);
+    let mut rests: Vec<_> = all.iter().map(|claims| claims.exchanges()).collect();
+    let mut heads = BinaryHeap::new();
+    for (place, rest) in rests.iter_mut().enumerate() {
+        heads.extend(rest.next().transpose()?.map(|first| Reverse((first, place))));
+    }
+    let (mut claimed, mut last, mut claims) = (Vec::new(), None, 0);
+    while let Some(Reverse((exchange, place))) = heads.pop() {
+        claims = if last.replace(exchange) == Some(exchange) { claims + 1 } else { 1 };
+        if all.len() - claims == quorum - 1 {
+            claimed.push(exchange);
+        }
+        let next = rests.get_mut(place).and_then(Iterator::next).transpose()?;
+        heads.extend(next.map(|next| Reverse((next, place))));
+    }
+    Ok(Some((since, claimed)))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+    use crate::testing::after;
+
+    pub(crate) fn read(bytes: &[u8]) -> io::Result<Claims> {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(bytes).unwrap();
+        Claims::open(file.path())
+    }
+
+    pub(crate) fn claims(since: Timestamp, exchanges: &[ExchangeId]) -> Claims {
+        read(&Claims::encode(since, exchanges.to_vec())).unwrap()
+    }
+
+    fn id(number: u16) -> ExchangeId {
+        ExchangeId::new(Sha256::digest(number.to_be_bytes()).into())
+    }
+
+    #[test]
+    fn claims_have_the_bytes_of_the_vector() {
+        let vector: serde_json::Value =
+            serde_json::from_str(include_str!("../../../proto/vectors/claims.json")).unwrap();
+        for vector in vector.as_array().unwrap() {
+            let bytes = hex::decode(vector["claims"].as_str().unwrap()).unwrap();
+            match read(&bytes) {
+                Ok(claims) => {
+                    let found: Vec<ExchangeId> = claims.exchanges().map(Result::unwrap).collect();
+                    let shown: Vec<String> = found.iter().map(|id| hex::encode(id.as_bytes())).collect();
+                    assert_eq!(vector["exchanges"], serde_json::json!(shown));
+                    assert_eq!(vector["since"], claims.since.millis());
+                    assert_eq!(Claims::encode(claims.since, found), bytes);
+                }
+                Err(error) => {
+                    assert!(error.to_string().contains(vector["error"].as_str().unwrap()), "{error}")
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn claims_leave_only_what_they_lack() {
+        let even: Vec<ExchangeId> = (0..5000).map(|number| id(2 * number)).collect();
+        let held = claims(after(10), &even);
+        for number in 0..10_000 {
+            assert_eq!(held.leaves(&id(number), after(11)), number % 2 == 1, "{number}");
+        }
+        assert!(!held.leaves(&id(1), after(10)), "they say nothing of that time");
+        assert_eq!(held.exchanges().count(), even.len());
+        assert!(held.piece(u64::MAX, 10).unwrap().is_empty());
+    }
+
+    #[test]
+    fn together_they_claim_what_no_quorum_leaves() {
+        // Each exchange is claimed by the members whose bits its number has.
+        let of = |member: u16, since| {
+            let own: Vec<_> = (0..16).filter(|number| number & (1 << member) != 0).map(id).collect();
+            claims(after(since), &own)
+        };
+        for times in [&[0, 0, 0, 0][..], &[0, 0, 0], &[0, 0, 9, 0], &[0, 5, 9, 0]] {
+            let all: Vec<Claims> = (0..).zip(times).map(|(member, since)| of(member, *since)).collect();
+            let (since, claimed) = together(all.iter().collect(), 3).unwrap().unwrap();
+            let first = since.plus(fairpost_proto::ids::Span::from_seconds(1));
+            for exchange in (0..16).map(id) {
+                let leave = all.iter().filter(|claims| claims.leaves(&exchange, first)).count();
+                assert_eq!(claimed.contains(&exchange), leave < 3, "{times:?}");
+            }
+        }
+        assert!(together(vec![&of(0, 0), &of(1, 0)], 3).unwrap().is_none());
+    }
+}

@@ -1,0 +1,162 @@
+//! An epoch leaves its open mails to the next one, and erases its shares.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use fairpost::client::{Client, Event};
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::peer_client::PeerClient;
+use fairpost_api::v1::{ForwardRequest, GetClaimsRequest};
+use fairpost_node::config::Config;
+use fairpost_ops::operator::read_key;
+use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_tests::stage::{demand, patient};
+use fairpost_tests::{Cluster, People, Settings, eventually, mail, member_channel, open, prove, run};
+use tonic::Code;
+
+use super::{HOUR, launched};
+
+fn settings() -> Settings {
+    Settings { skew_millis: 2000, ..Settings::default() }
+}
+
+/// A client that asks this server first, and waits as long as a test does.
+fn client(cluster: &Cluster, first: usize) -> Client {
+    Client::new(cluster.trust.clone(), patient(first)).unwrap()
+}
+
+fn share_file(cluster: &Cluster, server: usize) -> String {
+    fs::read_to_string(cluster.nodes[server].config.with_file_name("share.toml")).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_mails_outlive_the_old_servers() {
+    let mut old = Cluster::start(settings()).await.unwrap();
+    let people = People::new(&old).unwrap();
+    let seal = || people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
+    let (mut decided, mut watched, mut waiting, withdrawn) = (seal(), seal(), seal(), seal());
+    let brief = people.seal(&old, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
+    let first = client(&old, 0);
+    open(&first, &people, &mut decided).await.unwrap();
+    assert!(share_file(&old, 0).contains("share = "));
+
+    // A dead server is replaced, so the old epoch has no margin left.
+    old.kill(3).unwrap();
+    let (mut new, _) = launched(&old, &["n1", "n2", "n3", "n5"]).await;
+    let second = client(&new, 3);
+    let watching = async {
+        let mut watch = first.watch(&people.sender, &watched).unwrap();
+        loop {
+            if let Event::Decided(outcome) = watch.next().await.unwrap().unwrap() {
+                return outcome.verdict;
+            }
+        }
+    };
+    let accepting = async {
+        new.handed_over(&["n4"]).await.unwrap();
+        second.redeem(&people.recipient, &watched).await.unwrap();
+    };
+    assert_eq!(tokio::join!(Box::pin(watching), Box::pin(accepting)).0, Verdict::Released);
+    assert_eq!(prove(&first, &people, &mut watched).await.unwrap().epoch, 1);
+    for server in 0..3 {
+        assert!(!share_file(&old, server).contains("share = "), "n{}", server + 1);
+    }
+
+    // One old server without a share is enough for what they have decided, also after a restart.
+    (0..3).for_each(|server| old.kill(server).unwrap());
+    old.launch(1).unwrap();
+    assert_eq!(prove(&second, &people, &mut decided).await.unwrap().epoch, 0);
+    old.kill(1).unwrap();
+
+    // None is needed for the rest, and the new ones stand a restart and a loss.
+    (0..4).for_each(|server| new.kill(server).unwrap());
+    (1..4).for_each(|server| new.launch(server).unwrap());
+    assert_eq!(open(&second, &people, &mut waiting).await.unwrap(), mail());
+    assert_eq!(prove(&second, &people, &mut waiting).await.unwrap().epoch, 1);
+    assert_eq!(second.withdraw(&people.sender, &withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
+    assert_eq!(second.status(&people.sender, &brief).await.unwrap().unwrap().verdict, Verdict::Expired);
+}
+
+/// The recipient accepts at the old servers while the sender withdraws at the new ones: both hear the same.
+async fn race(people: &People, [old, new]: &[Client; 2], sealed: &SealedMail) -> Verdict {
+    let (accepted, withdrawn) =
+        tokio::join!(old.redeem(&people.recipient, sealed), new.withdraw(&people.sender, sealed));
+    let verdict = accepted.unwrap().verdict;
+    assert_eq!(withdrawn.unwrap().verdict, verdict);
+    verdict
+}
+
+/// A member of the new epoch has a mail expire there that the old one has released: the leader orders that, and nobody votes for it.
+async fn gets_no_second_verdict(new: &Cluster, released: &SealedMail) {
+    let liar = read_key(&Config::load(&new.nodes[3].config).unwrap().identity).unwrap();
+    let commands = vec![demand(Verdict::Expired, released, None).to_bytes()];
+    let (dir, exchange) = (new.path().display().to_string(), released.exchange().to_string());
+    let key = format!("{dir}/operator/operator.key");
+    let refused = async || {
+        let mut leader = PeerClient::new(member_channel(new, &liar, new.leader().await.ok()?).ok()?);
+        leader.forward(ForwardRequest { commands: commands.clone() }).await.ok()?;
+        let asked = ["refusals", "-o", "json", "--dir", &dir, "--operator", &key];
+        let said = String::from_utf8(run("fairpostctl", asked, b"").await.ok()?.out).ok()?;
+        (said.matches(&exchange).count() >= 3 && said.contains("other_epoch")).then_some(())
+    };
+    eventually("three refusals", refused).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_mail_is_decided_on_both_sides() {
+    let mut old = Cluster::start(settings()).await.unwrap();
+    let (people, first) = (People::new(&old).unwrap(), old.trust.clone());
+    let released = eventually("a mail that is accepted in time", async || {
+        let sealed = people.seal(&old, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
+        client(&old, 0).redeem(&people.recipient, &sealed).await.ok().map(|_| sealed)
+    });
+    let released = released.await.unwrap();
+    let seal = || people.seal_for(&first, Protocol::Cmp1, HOUR).unwrap();
+    let mut open: Vec<SealedMail> = (0..120).map(|_| seal()).collect();
+    let (mut early, mut late) = (seal(), seal());
+    client(&old, 0).withdraw(&people.sender, &early).await.unwrap();
+    let (new, from) = launched(&old, &["n1", "n2", "n3", "n4"]).await;
+    let clients = [client(&old, 0), client(&new, 1)];
+
+    // Mails are contested all through the hand-over, and an old server dies in the middle of it.
+    let after = |millis: u64| {
+        tokio::time::sleep(Duration::from_millis(
+            (from.millis() + millis).saturating_sub(fairpost::now().millis() + 1500),
+        ))
+    };
+    let races = open.iter().zip(0..).map(|(sealed, place)| {
+        let (people, clients) = (&people, &clients);
+        Box::pin(async move {
+            after(25 * place).await;
+            race(people, clients, sealed).await
+        })
+    });
+    let crash = async {
+        after(1530).await;
+        old.kill(2).unwrap();
+        old.launch(2).unwrap();
+    };
+    let (verdicts, ()) = tokio::join!(futures::future::join_all(races), crash);
+    new.handed_over(&[]).await.unwrap();
+    let last = race(&people, &clients, &late).await;
+    let mut epochs = BTreeSet::new();
+    for (sealed, verdict) in
+        open.iter_mut().zip(verdicts).chain([(&mut early, Verdict::Withdrawn), (&mut late, last)])
+    {
+        assert_eq!(race(&people, &clients, sealed).await, verdict);
+        epochs.insert(prove(&clients[1], &people, sealed).await.unwrap().epoch);
+    }
+    assert_eq!(epochs, [0, 1].into());
+
+    gets_no_second_verdict(&new, &released).await;
+    assert_eq!(
+        clients[1].status(&people.sender, &released).await.unwrap().unwrap().verdict,
+        Verdict::Released
+    );
+    // How many mails there were is for the next members to know.
+    let asked = GetClaimsRequest { epoch: 0, offset: 0 };
+    let refused = EpochsClient::new(old.operator_channel(0).unwrap()).get_claims(asked).await.unwrap_err();
+    assert_eq!(refused.code(), Code::PermissionDenied);
+}
