@@ -1,5 +1,6 @@
-//! Measures changes and backups, and writes that section of a page: `changes PAGE [EXCHANGES]`.
+//! Measures changes, upgrades and backups, and writes that section of a page: `changes PAGE [EXCHANGES]`.
 
+use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -7,11 +8,14 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use fairpost_proto::ids::{Protocol, Span};
+use fairpost_tests::release::{RELEASED, Release};
 use fairpost_tests::{Cluster, People, Settings, begun, bytes_in, open, run};
 
 const HEADING: &str = "## Changes and backups\n";
 /// How often each thing is measured.
 const TURNS: usize = 3;
+/// So many mails are open at any time.
+const OPEN: usize = 200;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -22,44 +26,44 @@ async fn main() -> anyhow::Result<()> {
         if std::env::current_exe()?.iter().any(|part| part == "release") { "release" } else { "dev" };
     let mut text = format!(
         "{HEADING}\n`cargo run -p fairpost-tests --example changes -- docs/performance.md` measures this, as `make bench` does for release. \
-         Here: `{profile}` profile, {} cores; the medians of {TURNS} turns stand here. While all shares are renewed, one client opens one \
-         mail after the other, from before `key refresh` until the new epoch decides.\n\n\
-         | servers | from `key refresh` to the end of `change apply` (s) | longest pause between two verdicts (s) |\n| --- | --: | --: |\n",
+         Here: `{profile}` profile, {} cores; the medians of {TURNS} turns stand here. One client opens one mail after the other, \
+         each {OPEN} mails after it was sealed: from before `key refresh` until the old shares are erased. \
+         The hand-over takes the longer, the more the cluster has decided; mails that are sealed after it has begun don't wait for it.\n\n\
+         | servers | exchanges before | from `key refresh` to the end of `change apply` (s) | longest pause between two verdicts (s) |\n\
+         | --- | --: | --: | --: |\n",
         std::thread::available_parallelism()?
     );
-    for servers in [4, 10] {
+    for (servers, before) in [(4, 0), (4, exchanges), (10, 0)] {
         let (mut changes, mut pauses) = (Vec::new(), Vec::new());
         for _ in 0..TURNS {
-            let (change, pause) = Box::pin(refresh(servers)).await?;
+            let (change, pause) = Box::pin(refresh(servers, before)).await?;
             changes.push(change);
             pauses.push(pause);
         }
-        writeln!(text, "| {servers} | {:.1} | {:.2} |", median(changes), median(pauses))?;
+        writeln!(text, "| {servers} | {before} | {:.1} | {:.2} |", median(changes), median(pauses))?;
     }
+    text.push_str(&Box::pin(upgrades()).await?);
     text.push_str(&Box::pin(backups(exchanges)).await?);
     print!("{text}");
     put(&page, &text)
 }
 
-/// How many seconds new shares take, and the longest between two verdicts meanwhile.
-async fn refresh(nodes: usize) -> anyhow::Result<(f64, f64)> {
-    let mut cluster = Cluster::start(Settings { nodes, skew_millis: 2000, ..Settings::default() }).await?;
-    let (people, client, trust) = (People::new(&cluster)?, cluster.client(0)?, cluster.trust.clone());
+/// What `work` gives, and the most seconds between two verdicts meanwhile.
+async fn under_load<T>(
+    cluster: &mut Cluster,
+    work: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<T>,
+) -> anyhow::Result<(T, f64)> {
+    let (people, client, trust) = (People::new(cluster)?, cluster.client(0)?, cluster.trust.clone());
+    let seal = || people.seal_for(&trust, Protocol::Cmp2, Span::from_seconds(3600));
+    let mut mails = (0..OPEN).map(|_| seal()).collect::<anyhow::Result<VecDeque<_>>>()?;
     let (mut longest, mut last) = (0.0_f64, None::<Instant>);
     let mut exchange = async || {
-        open(&client, &people, &mut people.seal_for(&trust, Protocol::Cmp2, Span::from_seconds(3600))?)
-            .await?;
+        mails.push_back(seal()?);
+        open(&client, &people, &mut mails.pop_front().context("no mail")?).await?;
         longest = longest.max(last.replace(Instant::now()).map_or(0.0, |last| last.elapsed().as_secs_f64()));
         anyhow::Ok(())
     };
     exchange().await?;
-    let change = async {
-        let began = Instant::now();
-        let applied = cluster.change(&["key", "refresh"]).await?;
-        let took = began.elapsed().as_secs_f64();
-        begun(&applied).await;
-        anyhow::Ok(took)
-    };
     let load = async {
         loop {
             if let Err(error) = exchange().await {
@@ -67,21 +71,78 @@ async fn refresh(nodes: usize) -> anyhow::Result<(f64, f64)> {
             }
         }
     };
-    let took =
-        tokio::select! { took = Box::pin(change) => took?, error = Box::pin(load) => return Err(error) };
+    let done = tokio::select! { done = Box::pin(work(cluster)) => done?, error = Box::pin(load) => return Err(error) };
     exchange().await?;
-    Ok((took, longest))
+    Ok((done, longest))
+}
+
+/// A cluster that has decided so many exchanges.
+async fn worked(nodes: usize, exchanges: usize) -> anyhow::Result<Cluster> {
+    let cluster = Cluster::start(Settings { nodes, skew_millis: 2000, ..Settings::default() }).await?;
+    // A command may take only so long.
+    for _ in 0..exchanges / 2000 {
+        let dir = cluster.path();
+        timed(&format!("bench --dir {} --clients 64 --exchanges 2000 --no-proof --warm-up 0", dir.display()))
+            .await?;
+    }
+    Ok(cluster)
+}
+
+/// How many seconds new shares take, and the longest pause until the old ones are erased.
+async fn refresh(nodes: usize, exchanges: usize) -> anyhow::Result<(f64, f64)> {
+    under_load(&mut worked(nodes, exchanges).await?, async |cluster| {
+        let began = Instant::now();
+        let applied = cluster.change(&["key", "refresh"]).await?;
+        let took = began.elapsed().as_secs_f64();
+        begun(&applied).await;
+        cluster.handed_over(&[]).await.map(|()| took)
+    })
+    .await
+}
+
+/// Restarts all servers of the released version one after the other: by turns with that version, and with today's.
+async fn upgrades() -> anyhow::Result<String> {
+    let old = Release::of(RELEASED)?.context("this clone does not have the released commit")?;
+    let mut pauses = [const { Vec::new() }; 2];
+    for _ in 0..TURNS {
+        let mut cluster = old.cluster(Settings::default()).await?;
+        for (pauses, release) in pauses.iter_mut().zip([old.clone(), Release::today()]) {
+            let restart = async |cluster: &mut Cluster| {
+                for server in 0..4 {
+                    let drain = format!(
+                        "member drain n{} --timeout 20 --dir {}",
+                        server + 1,
+                        cluster.path().display()
+                    );
+                    let drained = release.run("fairpostctl", drain.split(' ')).await?;
+                    ensure!(drained.code == Some(0), "{drained:?}");
+                    cluster.stop(server).await?;
+                    cluster
+                        .nodes
+                        .get_mut(server)
+                        .context("no such server")?
+                        .run_program(release.program("fairpostd"));
+                    cluster.launch(server)?;
+                    cluster.ready(server).await?;
+                }
+                Ok(())
+            };
+            pauses.push(under_load(&mut cluster, restart).await?.1);
+        }
+    }
+    let [restart, upgrade] = pauses.map(median);
+    Ok(format!(
+        "\nWhile four servers of 0.1.0 are drained and restarted one after the other, the longest pause is {restart:.2} s. \
+         When each comes back with this version it is {upgrade:.2} s: {:.2} times as long.\n",
+        upgrade / restart
+    ))
 }
 
 /// Saves, verifies and restores so many exchanges, by turns with a plain copy of the same files.
 async fn backups(exchanges: usize) -> anyhow::Result<String> {
-    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await?;
+    let mut cluster = worked(4, exchanges).await?;
     let (dir, config) = (cluster.path(), cluster.path().join("n4/data/epochs/1"));
     let shown = dir.display();
-    // A command may take only so long.
-    for _ in 0..exchanges / 2000 {
-        timed(&format!("bench --dir {shown} --clients 64 --exchanges 2000 --no-proof --warm-up 0")).await?;
-    }
     cluster.change(&["key", "refresh"]).await?;
     cluster.stop(3).await?;
     let (backup, copy) = (dir.join("backup"), dir.join("copy"));

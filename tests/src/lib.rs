@@ -15,6 +15,7 @@ pub mod mix;
 mod people;
 pub mod postfix;
 mod proofs;
+pub mod release;
 pub mod rogue;
 pub mod stage;
 pub mod world;

@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use fairpost_tests::release::Release;
 use fairpost_tests::{Cluster, mail};
-
-use crate::release::Release;
 
 /// Who asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +58,7 @@ impl Desk {
             Some(file) => self.path(file).into_os_string(),
             None => word.into(),
         });
-        let ended = release.run("fairpost", words).await;
+        let ended = release.run("fairpost", words).await.unwrap();
         assert_eq!(ended.code, Some(0), "{release:?} fairpost {line}: {}", ended.err);
         ended.out
     }

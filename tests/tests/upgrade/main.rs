@@ -10,21 +10,17 @@
 )]
 
 mod desk;
-mod release;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_node::config::Config;
+use fairpost_tests::release::{RELEASED, Release};
 use fairpost_tests::{Cluster, Ended, Settings, begun, eventually};
 use futures::future::join_all;
 
 use desk::{Desk, Party};
-use release::Release;
-
-/// The released version that one can come from, and go back to.
-const RELEASED: &str = "8b220a6";
 
 /// How a server ends that is started again with another version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,27 +43,17 @@ struct Site {
 
 async fn ctl(cluster: &Cluster, release: &Release, line: &str) -> Ended {
     let folder = cluster.path().display().to_string();
-    release.run("fairpostctl", line.split(' ').chain(["--timeout", "20", "--dir", &folder])).await
+    release.run("fairpostctl", line.split(' ').chain(["--timeout", "20", "--dir", &folder])).await.unwrap()
 }
 
 async fn validate(release: &Release, config: &Path) -> Ended {
-    release.run("fairpostctl", ["config", "validate", "--config", config.to_str().unwrap()]).await
+    release.run("fairpostctl", ["config", "validate", "--config", config.to_str().unwrap()]).await.unwrap()
 }
 
 impl Site {
-    /// Four servers of the released version with a key that they have made together.
+    /// Four servers of the released version.
     async fn begin(old: Release, settings: Settings) -> Self {
-        let mut cluster = Cluster::prepare_with(&old.program("fairpostctl"), settings, &[]).unwrap();
-        for node in 0..4 {
-            cluster.nodes[node].run_program(old.program("fairpostd"));
-            cluster.launch(node).unwrap();
-        }
-        let made = async || (ctl(&cluster, &old, "key ceremony").await.code == Some(0)).then_some(());
-        eventually("the key ceremony", made).await.unwrap();
-        cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
-        for node in 0..4 {
-            cluster.ready(node).await.unwrap();
-        }
+        let cluster = old.cluster(settings).await.unwrap();
         let desk = Arc::new(Desk::new(&cluster, &old).await);
         Self { cluster, desk, old, new: Release::today() }
     }
@@ -157,7 +143,7 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_change_their_version_under_load() {
-    let Some(old) = Release::of(RELEASED) else { return };
+    let Some(old) = Release::of(RELEASED).unwrap() else { return };
     let mut site = Box::pin(Site::begin(old.clone(), Settings::default())).await;
     let new = site.new.clone();
 
@@ -200,7 +186,7 @@ async fn servers_change_their_version_under_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_clients_outlive_their_servers() {
-    let Some(old) = Release::of(RELEASED) else { return };
+    let Some(old) = Release::of(RELEASED).unwrap() else { return };
     let Site { mut cluster, desk, new, .. } =
         Box::pin(Site::begin(old.clone(), Settings { skew_millis: 2000, ..Settings::default() })).await;
     let (proved, waiting) = (desk.exchange(&old).await, desk.seal(&old).await);
