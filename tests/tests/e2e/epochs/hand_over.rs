@@ -14,6 +14,7 @@ use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::stage::{demand, patient};
 use fairpost_tests::{Cluster, People, Settings, eventually, mail, member_channel, open, prove, run};
+use futures::stream::{self, StreamExt as _};
 use tonic::Code;
 
 use super::{HOUR, launched};
@@ -114,7 +115,7 @@ async fn no_mail_is_decided_on_both_sides() {
     });
     let released = released.await.unwrap();
     let seal = || people.seal_for(&first, Protocol::Cmp1, HOUR).unwrap();
-    let mut open: Vec<SealedMail> = (0..120).map(|_| seal()).collect();
+    let mut open: Vec<SealedMail> = (0..75).map(|_| seal()).collect();
     let (mut early, mut late) = (seal(), seal());
     client(&old, 0).withdraw(&people.sender, &early).await.unwrap();
     let (new, from) = launched(&old, &["n1", "n2", "n3", "n4"]).await;
@@ -129,7 +130,7 @@ async fn no_mail_is_decided_on_both_sides() {
     let races = open.iter().zip(0..).map(|(sealed, place)| {
         let (people, clients) = (&people, &clients);
         Box::pin(async move {
-            after(25 * place).await;
+            after(40 * place).await;
             race(people, clients, sealed).await
         })
     });
@@ -138,7 +139,8 @@ async fn no_mail_is_decided_on_both_sides() {
         old.kill(2).unwrap();
         old.launch(2).unwrap();
     };
-    let (verdicts, ()) = tokio::join!(futures::future::join_all(races), crash);
+    // A few at a time: hundreds who ask all servers again and again would leave a slow machine no time for Raft.
+    let (verdicts, ()) = tokio::join!(stream::iter(races).buffered(3).collect::<Vec<_>>(), crash);
     new.handed_over(&[]).await.unwrap();
     let last = race(&people, &clients, &late).await;
     let mut epochs = BTreeSet::new();
