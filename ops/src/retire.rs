@@ -13,7 +13,7 @@
 //!
 //! # Guarantees
 //!
-//! No share is destroyed before the next server can prove all that the old one could (test `an_epoch_retires_and_takes_nothing_along`).
+//! No server retires before the next one can prove all that the old one could (test `an_epoch_retires_and_takes_nothing_along`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

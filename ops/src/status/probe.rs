@@ -21,7 +21,7 @@ pub async fn report(cluster: &Cluster) -> Result<Report, Stranger> {
     Ok(Report::new(cluster.view(), &probe(cluster).await?, operator::now()))
 }
 
-/// The same, with the servers of earlier epochs that still decide.
+/// The same, with the servers of earlier epochs that have not retired.
 ///
 /// # Errors
 ///

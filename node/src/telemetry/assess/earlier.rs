@@ -1,4 +1,4 @@
-//! Earlier epochs: until their last deadline their servers decide what was sealed in their time, so what is wrong with them is wrong with the cluster.
+//! Earlier epochs: their servers decide until they have handed over, and give proofs until they retire, so what is wrong with them is wrong with the cluster.
 
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;

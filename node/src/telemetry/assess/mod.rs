@@ -54,7 +54,7 @@ pub struct Report {
     pub epoch: u32,
     /// After which time the servers of the next epoch decide what is sealed; none as long as there is none.
     pub next_epoch_from: Option<String>,
-    /// The epochs before it whose servers still decide what was sealed in their time, the latest first.
+    /// The epochs before it whose servers have not retired, the latest first.
     pub earlier_epochs: Vec<EarlierEpoch>,
     pub state: State,
     pub quorum: Members,
