@@ -5,7 +5,7 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
     "fairpost/v1/admin.proto",
     "fairpost/v1/audit.proto",
     "fairpost/v1/ceremony.proto",
@@ -13,6 +13,7 @@ const FILES: [&str; 8] = [
     "fairpost/v1/consensus.proto",
     "fairpost/v1/epoch.proto",
     "fairpost/v1/exchange.proto",
+    "fairpost/v1/history.proto",
     "fairpost/v1/peer.proto",
 ];
 

@@ -17,8 +17,12 @@ pub struct Level(u16);
 impl Level {
     /// The rules that every cluster begins with.
     pub const FIRST: Self = Self(1);
+    /// Certificates of ordinary CAs, revocations and eras.
+    pub const SECOND: Self = Self(2);
+    /// Members keep their address across a reconfiguration, and delete the databases of archived epochs.
+    pub const THIRD: Self = Self(3);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self::THIRD;
 
     /// The level with this number; none if this version does not know it.
     pub const fn new(number: u16) -> Option<Self> {

@@ -29,6 +29,7 @@ impl Cluster for ClusterService {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: self.trust.borrow().cluster().as_bytes().to_vec(),
             server_time_millis: clock::now().millis(),
+            level: 0,
         }))
     }
 }

@@ -162,13 +162,13 @@ fn an_upgrade_counts_from_the_next_entry_on() {
     assert_eq!((ledger.state.raised, ledger.state.level(&world.view)), (None, Level::FIRST));
 
     let outcomes = ledger.order(&world, after(11), &[world.upgrade(2, 3), receipt.clone()]);
-    assert!(matches!(outcomes[..], [Outcome::Upgraded(Level::NEWEST), Outcome::Invalid(_)]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [Outcome::Upgraded(Level::SECOND), Outcome::Invalid(_)]), "{outcomes:?}");
     let outcomes = ledger.order(&world, after(12), &[receipt, world.upgrade(1, 3)]);
     assert_eq!(decided(&outcomes[0]), Some(Verdict::Released));
-    assert!(matches!(outcomes[1], Outcome::Upgraded(Level::NEWEST)), "no cluster goes back");
+    assert!(matches!(outcomes[1], Outcome::Upgraded(Level::SECOND)), "no cluster goes back");
     assert_eq!(
         ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..],
-        [Some(Level::NEWEST); 2]
+        [Some(Level::SECOND); 2]
     );
 }
 

@@ -140,11 +140,6 @@ impl Gate {
 
 fn certificate<T>(request: &Request<T>) -> Result<Arc<PeerCertificate>, Status> {
     let info = request.extensions().get::<ConnectInfo>();
-    if info.is_some_and(|info| info.connection.is_at_former_address()) {
-        let retired =
-            "the server at this address has retired: `fairpostctl change fetch` brings the newest trust file";
-        return Err(super::error::unavailable(retired));
-    }
     info.and_then(|info| info.peer.clone()).ok_or_else(|| {
         super::error::rejected("no_client_certificate");
         Status::unauthenticated(

@@ -34,9 +34,9 @@ pub(super) fn incoming(
     let tls = server_config(credentials).map_err(|error| Error::Tls(error.to_string()))?;
     let (tls, gate) = (Arc::new(ArcSwap::new(tls)), gate.clone());
     let Listeners { own, former } = listeners.into();
-    Ok(Incoming::with_former(
-        own,
-        former,
+    let listeners = futures::stream::iter(former.into_iter().chain([own]));
+    Ok(Incoming::of_listeners(
+        listeners,
         tls,
         incoming_options(limits),
         Arc::new(move |peer| gate.knows(peer)),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBCompressionType, DBIterator, DBRecoveryMode, IteratorMode, Options, PrefixRange, ReadOptions,
-    SnapshotWithThreadMode, WriteBatch, WriteBufferManager, WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily,
+    ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBIterator, DBRecoveryMode, IteratorMode,
+    Options, PrefixRange, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteBufferManager, WriteOptions,
 };
 
 use super::ops::Op;
@@ -90,6 +90,7 @@ pub struct Database(Arc<Inner>);
 struct Inner {
     path: PathBuf,
     db: DB,
+    columns: Vec<Column>,
     /// What each batch begins with.
     stamp: torn::Stamp,
 }
@@ -142,6 +143,7 @@ impl Database {
         let mut options = options(memory, true);
         options.set_wal_recovery_mode(recovery);
         // RocksDB demands its own "default" column; it stays empty.
+        let named = columns.to_vec();
         let columns = columns.iter().copied().chain([Column::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)]);
         let columns = columns
             .map(|column| ColumnFamilyDescriptor::new(column.name, self::options(memory, column.filtered)));
@@ -151,7 +153,7 @@ impl Database {
             Some(stamp) => stamp,
             None => torn::make_stamp(path)?,
         };
-        Ok(Self(Arc::new(Inner { path: path.to_owned(), db, stamp })))
+        Ok(Self(Arc::new(Inner { path: path.to_owned(), db, columns: named, stamp })))
     }
 
     pub fn path(&self) -> &Path {
@@ -241,6 +243,28 @@ impl Database {
         // Files that hold nothing else go at once, also those that end with `last`; what shares a file with entries that stay is rewritten.
         db.delete_file_in_range_cf(column, &[][..], last).map_err(|error| self.0.error(&error))?;
         db.compact_range_cf(column, None::<&[u8]>, Some(last));
+        Ok(())
+    }
+
+    /// Rewrites the files that have keys of this column from `from` to `to`, so that what was overwritten or deleted
+    /// there is no longer on disk. It blocks.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such column, or the disk fails.
+    pub fn erase_old_versions(
+        &self,
+        column: Column,
+        from: Option<&[u8]>,
+        to: Option<&[u8]>,
+    ) -> Result<(), Error> {
+        // The write-ahead log is shared: it goes only when every column is flushed.
+        for column in &self.0.columns {
+            self.0.db.flush_cf(self.0.column(*column)?).map_err(|error| self.0.error(&error))?;
+        }
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.0.db.compact_range_cf_opt(self.0.column(column)?, from, to, &options);
         Ok(())
     }
 

@@ -85,6 +85,7 @@ impl Own {
             epoch_before_until_millis: self.epoch_before_until.map(Timestamp::millis),
             next_epoch,
             has_taken_over: self.contact.ledger.tenure().has_taken_over(),
+            ..NodeStatus::default()
         })
     }
 }

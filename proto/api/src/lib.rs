@@ -17,6 +17,10 @@ pub mod v1 {
 /// the proposal's digest.
 pub const GROUP: &str = "fairpost-group-bin";
 
+/// The metadata that says which epoch a call of a member or an operator is for, as a decimal number. Without it the
+/// call is for the newest epoch at the port that was dialled.
+pub const FOR_EPOCH: &str = "fairpost-for-epoch";
+
 /// The compiled .proto files, for server reflection: a `google.protobuf.FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("fairpost");
 
@@ -32,7 +36,18 @@ mod tests {
         services.sort_unstable();
         assert_eq!(
             services,
-            ["Admin", "Audit", "Ceremony", "Cluster", "Consensus", "Epochs", "Exchange", "Peer", "Tokens"]
+            [
+                "Admin",
+                "Audit",
+                "Ceremony",
+                "Cluster",
+                "Consensus",
+                "Epochs",
+                "Exchange",
+                "History",
+                "Peer",
+                "Tokens"
+            ]
         );
     }
 }

@@ -19,5 +19,9 @@ pub const PEER: usize = 4 * MIB + 16 * KIB;
 /// A message of `Consensus`: a body of 16 MiB, and what protobuf puts around it.
 pub const CONSENSUS: usize = 16 * MIB + KIB;
 
-/// How a node is: some numbers and a few names, but the sentence that says why it is not ready.
-pub const STATUS: usize = 64 * KIB;
+/// How a node is: some numbers and a few names, but the sentence that says why it is not ready, and
+/// a hundred bytes for each of up to 4,096 past epochs.
+pub const STATUS: usize = 512 * KIB;
+
+/// A piece of an evidence log or a page of verdict records: a quarter of a mebibyte, and one more record.
+pub const RECORDS: usize = 2 * MIB;

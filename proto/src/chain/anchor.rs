@@ -62,7 +62,7 @@ impl Anchor {
 
     /// From which level on a cluster takes it. Servers that know no later one refuse a view with it.
     pub fn level(&self) -> Level {
-        if self.first().is_some() { Level::FIRST } else { Level::NEWEST }
+        if self.first().is_some() { Level::FIRST } else { Level::SECOND }
     }
 
     /// Whether its key signed this certificate, DER.

@@ -27,6 +27,7 @@ mod found;
 mod once;
 mod record;
 mod tokens;
+mod verdict;
 mod verifier;
 
 pub use error::{Error, Problem};
@@ -34,6 +35,7 @@ pub use file::{Position, Reader, Writer, frame, split};
 pub use found::{Check, Counts, Finding, Findings, Mark, Verified, Vouched};
 pub use record::{Ballot, End, Entry, Header, Kept, Record, Unparsed};
 pub use tokens::{Refused, Tokens};
+pub use verdict::VerdictRecord;
 pub use verifier::Verifier;
 
 /// Key 0 of the header.

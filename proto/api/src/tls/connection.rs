@@ -16,7 +16,7 @@ const KEYS: usize = 256;
 #[derive(Debug)]
 pub struct Connection {
     number: u64,
-    at_former_address: bool,
+    port: u16,
     usage: Mutex<Usage>,
     proven: Mutex<VecDeque<KeyId>>,
     cut: AtomicBool,
@@ -37,15 +37,15 @@ struct Usage {
 impl Connection {
     /// A connection that was made now.
     pub fn new() -> Arc<Self> {
-        Self::made(false)
+        Self::at(0)
     }
 
-    pub(super) fn made(at_former_address: bool) -> Arc<Self> {
+    pub(super) fn at(port: u16) -> Arc<Self> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let usage = Usage { open: 0, begun: false, since: Instant::now() };
         Arc::new(Self {
             number: NEXT.fetch_add(1, Ordering::Relaxed),
-            at_former_address,
+            port,
             usage: Mutex::new(usage),
             proven: Mutex::new(VecDeque::new()),
             cut: AtomicBool::new(false),
@@ -58,9 +58,9 @@ impl Connection {
         self.number
     }
 
-    /// Whether it came to an address that the server has taken over from another one: see [`Incoming::with_former`](super::Incoming::with_former).
-    pub const fn is_at_former_address(&self) -> bool {
-        self.at_former_address
+    /// The server's port that it came to.
+    pub const fn port(&self) -> u16 {
+        self.port
     }
 
     /// Notes that a request has come. It is under way until what this gives is dropped; a connection with none under

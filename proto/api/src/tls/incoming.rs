@@ -12,7 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use fairpost_proto::ids::KeyId;
 use futures::Stream;
-use futures::stream::{self, BoxStream, SelectAll, StreamExt as _};
+use futures::stream::{self, BoxStream, StreamExt as _};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -110,14 +110,12 @@ impl Incoming {
         options: IncomingOptions,
         known: Known,
     ) -> Self {
-        Self::with_former(listener, Vec::new(), config, options, known)
+        Self::of_listeners(stream::iter([listener]), config, options, known)
     }
 
-    /// The same, and from `former` as well: addresses of servers that are no more. Whoever comes there is a stranger, whatever certificate it
-    /// shows, since members and operators mean the server that was there.
-    pub fn with_former(
-        listener: TcpListener,
-        former: Vec<TcpListener>,
+    /// The same for several ports, which may be added while it runs.
+    pub fn of_listeners(
+        listeners: impl Stream<Item = TcpListener> + Send + 'static,
         config: Arc<ArcSwap<ServerConfig>>,
         options: IncomingOptions,
         known: Known,
@@ -128,15 +126,11 @@ impl Incoming {
             handshakes: Arc::default(),
             refused: Arc::default(),
         };
-        let listeners = former.into_iter().map(|former| (former, true)).chain([(listener, false)]);
-        let sockets = listeners.map(|(listener, is_former)| {
-            stream::poll_fn(move |context| {
-                listener.poll_accept(context).map(|socket| Some((socket, is_former)))
-            })
-            .boxed()
+        let sockets = listeners.flat_map_unordered(None, |listener| {
+            stream::poll_fn(move |context| listener.poll_accept(context).map(Some))
         });
         let acceptor = Acceptor {
-            sockets: stream::select_all(sockets),
+            sockets: sockets.boxed(),
             config,
             seating: Seating { options, known, connections: connections.clone() },
             handshakes: JoinSet::new(),
@@ -163,11 +157,8 @@ impl Stream for Incoming {
     }
 }
 
-/// What a listener has accepted, and whether its address is a former one.
-type Accepted = (io::Result<(TcpStream, SocketAddr)>, bool);
-
 struct Acceptor {
-    sockets: SelectAll<BoxStream<'static, Accepted>>,
+    sockets: BoxStream<'static, io::Result<(TcpStream, SocketAddr)>>,
     config: Arc<ArcSwap<ServerConfig>>,
     seating: Seating,
     /// Each in a task of its own, so that none waits for another.
@@ -207,8 +198,8 @@ impl Acceptor {
                         return stream;
                     }
                 }
-                Some((accepted, is_former)) = self.sockets.next() => match accepted {
-                    Ok((socket, remote_addr)) => self.begin(socket, remote_addr, is_former),
+                Some(accepted) = self.sockets.next() => match accepted {
+                    Ok((socket, remote_addr)) => self.begin(socket, remote_addr),
                     Err(error) if of_one_connection(&error) => {}
                     Err(error) => {
                         tracing::warn!(%error, "can't accept connections");
@@ -219,14 +210,14 @@ impl Acceptor {
         }
     }
 
-    fn begin(&mut self, socket: TcpStream, remote_addr: SocketAddr, is_former: bool) {
+    fn begin(&mut self, socket: TcpStream, remote_addr: SocketAddr) {
         let source = Source::from(remote_addr.ip());
         self.make_room(source);
         let (config, limit) = (self.config.load_full(), self.seating.options.handshake_timeout);
         let (seating, under_way) = (self.seating.clone(), Handshake::new(&self.seating.connections));
         let handshake = self.handshakes.spawn(async move {
             let _under_way = under_way;
-            match timeout(limit, shake_hands(socket, remote_addr, is_former, config, seating)).await {
+            match timeout(limit, shake_hands(socket, remote_addr, config, seating)).await {
                 Ok(Ok(stream)) => Some(stream),
                 Ok(Err(error)) => {
                     tracing::debug!(%remote_addr, %error, "TLS handshake failed");
@@ -290,17 +281,16 @@ impl Drop for Handshake {
 async fn shake_hands(
     socket: TcpStream,
     remote_addr: SocketAddr,
-    is_former: bool,
     config: Arc<ServerConfig>,
     seating: Seating,
 ) -> io::Result<TlsStream> {
     socket.set_nodelay(true)?;
+    let port = socket.local_addr()?.port();
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(&socket, SILENCE)?;
     let stream = TlsAcceptor::from(config).accept(socket).await?;
     let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let peer = presented
-        .filter(|_| !is_former)
         .map(|certificate| PeerCertificate::from_der(certificate).map(Arc::new))
         .transpose()
         .map_err(|error: Error| io::Error::new(io::ErrorKind::InvalidData, error))?;
@@ -313,7 +303,7 @@ async fn shake_hands(
         look: Box::pin(sleep(options.first_request)),
     });
     let stream = Portions::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
-    let info = ConnectInfo { remote_addr, peer, connection: Connection::made(is_former) };
+    let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port) };
     Ok(TlsStream { stream, info, cut, _seat: seat })
 }
 

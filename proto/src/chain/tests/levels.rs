@@ -26,7 +26,7 @@ fn the_first_level_takes_nothing_new() {
     }
     for vector in SECOND_ANCHORS.iter().filter(|vector| vector.valid()) {
         let anchor = Anchor::parse(vector.bytes("certificate")).unwrap();
-        assert_eq!(anchor.level(), Level::NEWEST, "{}", vector.name);
+        assert_eq!(anchor.level(), Level::SECOND, "{}", vector.name);
     }
 }
 

@@ -17,7 +17,7 @@ const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// The upgrade of the world's cluster, approved by its operators.
 pub(super) fn upgrade(world: &World) -> ApprovedUpgrade {
-    approved(Upgrade::new(&world.genesis, Level::NEWEST))
+    approved(Upgrade::new(&world.genesis, Level::SECOND))
 }
 
 fn approved(upgrade: Upgrade) -> ApprovedUpgrade {

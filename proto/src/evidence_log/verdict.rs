@@ -1,0 +1,121 @@
+//! One verdict with what proves it, outside any evidence log: version 0.1.0-2 archived epochs record by record.
+
+use super::{MAX_RECORD, Problem};
+use crate::cbor::{Reader, Writer};
+use crate::ids::{Digest, Timestamp};
+use crate::leaf::Leaf;
+use crate::threshold::{Message, Token};
+use crate::view::View;
+use crate::vote::{self, Certificate};
+use crate::{evidence, terms, verify};
+
+const TAG: &str = "fairpost/verdict-record/v1";
+
+/// A decided exchange.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VerdictRecord {
+    /// The epoch that decided it.
+    pub epoch: u32,
+    /// The verdict.
+    pub leaf: Leaf,
+    /// The sender's NRO; none after the retention period.
+    pub nro: Option<Vec<u8>>,
+    /// Receipt, withdrawal or refusal; none for Expired, and after the retention period.
+    pub evidence: Option<Vec<u8>>,
+    /// When the two were dropped.
+    pub dropped: Option<Timestamp>,
+    /// The quorum certificate, encoded. A token is a verdict without it, but no proof.
+    pub certificate: Option<Vec<u8>>,
+    /// The token, encoded: parsing it costs more than all the rest.
+    pub token: [u8; Token::SIZE],
+}
+
+impl VerdictRecord {
+    /// Its canonical encoding.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut writer = Writer::new();
+        writer.map(8).uint(0).text(TAG).uint(1).uint(u64::from(self.epoch));
+        writer.uint(2).bytes(&self.leaf.to_bytes()).uint(3).bytes_or_null(self.nro.as_deref());
+        writer.uint(4).bytes_or_null(self.evidence.as_deref()).uint(5);
+        match self.dropped {
+            None => writer.null(),
+            Some(time) => writer.uint(time.millis()),
+        };
+        writer.uint(6).bytes_or_null(self.certificate.as_deref()).uint(7).bytes(&self.token).finish()
+    }
+
+    /// Parses the canonical encoding, and verifies nothing.
+    ///
+    /// # Errors
+    ///
+    /// If it is something else.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
+        if bytes.len() > MAX_RECORD {
+            return Err(Problem::TooLarge { most: MAX_RECORD, found: bytes.len() as u64 });
+        }
+        let mut reader = Reader::new(bytes);
+        let mut map = reader.map()?;
+        map.tagged(&mut reader, TAG)?;
+        map.key(&mut reader, 1)?;
+        let epoch = vote::read_epoch(&mut reader)?;
+        map.key(&mut reader, 2)?;
+        let leaf = Leaf::parse(reader.bytes()?)?;
+        map.key(&mut reader, 3)?;
+        let nro = reader.bytes_or_null()?.map(<[u8]>::to_vec);
+        map.key(&mut reader, 4)?;
+        let evidence = reader.bytes_or_null()?.map(<[u8]>::to_vec);
+        map.key(&mut reader, 5)?;
+        let dropped =
+            if reader.null() { None } else { Some(terms::read_millis(&mut reader, "the time of dropping")?) };
+        map.key(&mut reader, 6)?;
+        let certificate = reader.bytes_or_null()?.map(<[u8]>::to_vec);
+        map.key(&mut reader, 7)?;
+        let token = reader.fixed::<{ Token::SIZE }>("the token", "96 bytes")?;
+        map.finish(&reader)?;
+        reader.finish()?;
+        match (&nro, &evidence, dropped) {
+            (Some(_), _, None) | (None, None, Some(_)) => {
+                Ok(Self { epoch, leaf, nro, evidence, dropped, certificate, token })
+            }
+            (None, _, None) => Err(Problem::Statements { found: "missing" }),
+            (_, _, Some(_)) => Err(Problem::Statements { found: "here, and said to be dropped" }),
+        }
+    }
+
+    /// Verifies all but the token against the view of its epoch, at the verifier's time `now`. Returns the token and
+    /// its message, for [`verify_batch`](crate::threshold::PublicKey::verify_batch).
+    ///
+    /// # Errors
+    ///
+    /// What is wrong, in words.
+    pub fn verify_except_token(&self, view: &View, now: Timestamp) -> Result<(Message, Token), String> {
+        let (leaf, rules) = (&self.leaf, view.parameters());
+        if self.epoch != view.epoch() {
+            return Err(format!("expected a record of epoch {}, found epoch {}", view.epoch(), self.epoch));
+        }
+        if let Some(nro) = &self.nro {
+            let evidence = self.evidence.as_deref();
+            if (leaf.nro, leaf.evidence) != (Digest::of(nro), evidence.map(Digest::of)) {
+                return Err("the leaf names another NRO or other evidence".into());
+            }
+            let checked = evidence::check(view, leaf.verdict, nro, evidence, leaf.time);
+            let checked = checked.map_err(|error| error.to_string())?;
+            verify::check_leaf(view, leaf, &checked).map_err(|error| error.to_string())?;
+        } else {
+            let due = leaf.time.plus(rules.retention);
+            if !self.dropped.is_some_and(|when| due <= when && when <= now.plus(rules.skew)) {
+                return Err(format!("its signed statements are missing, and must be kept until {due}"));
+            }
+        }
+        if let Some(certificate) = &self.certificate {
+            let certificate = Certificate::parse(certificate).map_err(|error| error.to_string())?;
+            if certificate.leaf() != leaf {
+                return Err("the quorum certificate is for another leaf".into());
+            }
+            certificate.check(view).map_err(|error| error.to_string())?;
+        }
+        let message =
+            Message::Verdict { cluster: view.cluster(), verdict: leaf.verdict, exchange: leaf.exchange };
+        Ok((message, Token::parse(&self.token).map_err(|error| error.to_string())?))
+    }
+}
