@@ -12,6 +12,7 @@ pub mod config;
 pub mod consensus;
 pub mod contact;
 pub mod epochs;
+pub mod history;
 pub mod host;
 #[cfg(test)]
 mod hostile;

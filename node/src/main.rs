@@ -16,7 +16,6 @@ use fairpost_node::host::spans::Exporter;
 use fairpost_node::server;
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -47,9 +46,6 @@ enum Command {
         /// How to log: for people or for programs.
         #[arg(long, env = "FAIRPOSTD_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
         log_format: LogFormat,
-        /// End as soon as standard input does: so a server ends with the one that runs it beside itself.
-        #[arg(long, hide = true)]
-        ends_with_input: bool,
     },
     Completions(shell::Completions),
     Man(shell::Man),
@@ -78,9 +74,7 @@ fn main() -> ExitCode {
         }
     };
     let done = match arguments.command {
-        Command::Run { config, log, log_format, ends_with_input } => {
-            run(config, &log, log_format, ends_with_input)
-        }
+        Command::Run { config, log, log_format } => run(config, &log, log_format),
         Command::Completions(verb) => verb.run(),
         Command::Man(verb) => verb.run(),
     };
@@ -90,14 +84,14 @@ fn main() -> ExitCode {
 }
 
 /// Runs a node until it is asked to stop.
-fn run(config: PathBuf, log: &str, format: LogFormat, ends_with_input: bool) -> anyhow::Result<()> {
+fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
     let form = match format {
         LogFormat::Text => log_output::Form::Text,
         LogFormat::Json => log_output::Form::Json,
     };
     let logs = log_output::to_stderr(log, form)?;
     let manager = Manager::from_environment();
-    let error = match start(config, logs, &manager, ends_with_input) {
+    let error = match start(config, logs, &manager) {
         Ok(server::Stopped::Asked) => return Ok(()),
         Ok(server::Stopped::ToGoBack) => {
             manager.status("going back to an earlier entry, and starting again for that");
@@ -105,6 +99,10 @@ fn run(config: PathBuf, log: &str, format: LogFormat, ends_with_input: bool) -> 
         }
         Ok(server::Stopped::ToUseRoom) => {
             manager.status("its disk was full: starting again in the room that there is");
+            start_again().into()
+        }
+        Ok(server::Stopped::ToReplaceHistory) => {
+            manager.status("its history store is damaged: restarting with an empty one");
             start_again().into()
         }
         Err(error) => error,
@@ -121,28 +119,7 @@ fn start_again() -> std::io::Error {
     std::process::Command::new("/proc/self/exe").arg0(name).args(arguments).exec()
 }
 
-/// Is done when standard input ends, if it is to be waited for. A thread of its own reads: the runtime would wait for one of its threads.
-fn input_ends(waits: bool) -> impl Future<Output = ()> {
-    let (ends, ended) = oneshot::channel::<()>();
-    if waits {
-        std::thread::spawn(move || {
-            let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-            let _ = ends.send(());
-        });
-    }
-    async move {
-        if !waits || ended.await.is_err() {
-            std::future::pending().await
-        }
-    }
-}
-
-fn start(
-    config: PathBuf,
-    logs: Logs,
-    manager: &Manager,
-    ends_with_input: bool,
-) -> anyhow::Result<server::Stopped> {
+fn start(config: PathBuf, logs: Logs, manager: &Manager) -> anyhow::Result<server::Stopped> {
     let config = Config::load(&config)?;
     let runtime = runtime::Builder::new_multi_thread().enable_all().event_interval(TASKS).build()?;
     let (stopped, stop) = runtime.block_on(async {
@@ -162,7 +139,6 @@ fn start(
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
-                () = input_ends(ends_with_input) => {}
             }
             told.stopping();
         });

@@ -167,6 +167,20 @@ impl World {
         Trust::new(self.view.clone(), token).unwrap()
     }
 
+    /// The same after a change that has changed nothing.
+    pub(crate) fn trust_after_a_change(&self) -> Trust {
+        let root = fairpost_proto::merkle::empty_root();
+        let view = self.view.successor(self.view.constitution().clone(), 0, root).unwrap();
+        let shares: Vec<_> = (0..)
+            .zip(&self.shares)
+            .take(3)
+            .map(|(index, share)| (index, share.sign(&view.message())))
+            .collect();
+        let mut trust = self.trust();
+        trust.extend(view, fairpost_proto::threshold::combine(3, &shares).unwrap()).unwrap();
+        trust
+    }
+
     pub(crate) fn key(&self, member: usize) -> KeyId {
         chain::key_id(&self.identities[member].verifying_key())
     }

@@ -131,7 +131,7 @@ pub async fn make(
     if let Some(cluster) = &subject.cluster {
         let view = cluster.view();
         let probes = probe(cluster).await?;
-        archive.json("status.json", &status::Report::new(view, &probes, now))?;
+        archive.json("status.json", &status::Report::of_cluster(&cluster.trust, &probes, &[], now))?;
         archive.json("certificates.json", &cert::Report::new(view, &probes, now, Duration::ZERO))?;
         let blames = blame::ask(cluster, None).await?;
         archive.json("blames.json", &blame::Report::new(view, &blames))?;

@@ -4,12 +4,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use fairpost::client::{self, Client};
-use fairpost_api::tls::ChannelOptions;
+use fairpost_api::tls::{self, ChannelOptions, Pin};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
-use fairpost_proto::trust::Trust;
+use fairpost_api::v1::cluster_client::ClusterClient;
+use fairpost_api::v1::{GetNodeRequest, GetTrustRequest};
+use fairpost_proto::trust::{self, Trust};
 use fairpost_proto::view::{Member, View};
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -148,6 +151,62 @@ impl Cluster {
 /// If a member's address is none.
 pub async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
     Ok(Client::new(trust, client::Options::default())?.latest_trust().await)
+}
+
+/// The same for a command that is about to ask the members: each may take `patience`, and `f` are not waited for.
+pub async fn newest_trust(mut trust: Trust, patience: Duration) -> Trust {
+    loop {
+        let (known, bytes, quorum) = (trust.view(), trust.to_bytes(), trust.view().quorum());
+        let asked = known.members().iter().map(|member| async move {
+            let mut client = public(member, patience)?.max_decoding_message_size(trust::MAX_BYTES);
+            Some(timeout(patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?.into_inner().trust)
+        });
+        let (mut asked, mut current, mut newer) = (asked.collect::<FuturesUnordered<_>>(), 0, None);
+        while newer.is_none() && current < quorum.n() - quorum.f() {
+            match asked.next().await {
+                Some(Some(said)) if said.len() > bytes.len() => {
+                    let extends =
+                        |new: &Trust| new.view_of(known.epoch()).map(View::digest) == Some(known.digest());
+                    newer = Trust::parse_for(&said, known.cluster()).ok().filter(extends);
+                }
+                Some(said) => current += usize::from(said.is_some()),
+                None => break,
+            }
+        }
+        drop(asked);
+        match newer {
+            Some(newer) => trust = newer,
+            None => return trust,
+        }
+    }
+}
+
+/// The cluster's level: the view's, unless more than `f` members say that it has been raised since.
+pub async fn level(view: &View, patience: Duration) -> u16 {
+    let asked = view.members().iter().map(|member| async move {
+        let node =
+            timeout(patience, public(member, patience)?.get_node(GetNodeRequest {})).await.ok()?.ok()?;
+        u16::try_from(node.into_inner().level).ok()
+    });
+    let mut levels: Vec<u16> = join_all(asked).await.into_iter().flatten().collect();
+    levels.sort_unstable_by(|one, other| other.cmp(one));
+    levels.get(view.quorum().f()).copied().unwrap_or_default().max(view.parameters().feature_level)
+}
+
+/// The service of a member that needs no key.
+fn public(member: &Member, patience: Duration) -> Option<ClusterClient<Channel>> {
+    let options = ChannelOptions { connect_timeout: patience, ..ChannelOptions::default() };
+    let config = tls::client_config(Pin::Identity(member.identity), None).ok()?;
+    Some(ClusterClient::new(tls::channel(&member.address.parse().ok()?, config, options)))
+}
+
+/// A call for this epoch, of several that may run at a member's address.
+pub(crate) fn in_epoch<T>(epoch: Option<u32>, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    if let Some(epoch) = epoch {
+        request.metadata_mut().insert(fairpost_api::FOR_EPOCH, epoch.into());
+    }
+    request
 }
 
 /// That the operator's key is none of the cluster's, where so many members may lie: one alone could have an outage taken for that.

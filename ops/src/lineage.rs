@@ -1,11 +1,11 @@
-//! A member's servers on this machine. After a change the server of the next epoch runs beside the old one, and the owner goes on naming the one
-//! configuration that the unit has: commands find the others from there.
+//! A member's epochs on this machine. Its owner names the one configuration that the unit has, and commands find the
+//! [directories](layout) of later epochs from there.
 
 use std::path::{Path, PathBuf};
 
 use fairpost_node::config::Config;
 use fairpost_node::epochs::known::Files;
-use fairpost_node::epochs::{beside, joining};
+use fairpost_node::epochs::{joining, layout};
 
 use crate::settings::Error;
 
@@ -16,7 +16,7 @@ pub enum Stage {
     Joining,
     /// It has a share, or should have one.
     Serving,
-    /// It only runs the next one.
+    /// It is over.
     Retired,
 }
 
@@ -29,20 +29,21 @@ pub struct Server {
     pub stage: Stage,
 }
 
-/// The server with this configuration and those that it runs, the oldest first. What can't be read ends the list, for whoever uses it to explain.
+/// The epoch with this configuration and the later ones, the oldest first. A configuration that can't be read is
+/// listed, for whoever uses it to explain.
 pub fn all(config: &Path) -> Vec<Server> {
-    let (mut servers, mut next) = (Vec::<Server>::new(), Some(config.to_owned()));
-    while let Some(path) = next.filter(|next| servers.iter().all(|known| known.path != *next)) {
-        let config = Config::load_from_outside(&path).ok();
-        let stage = match &config {
-            Some(config) if Files::new(&config.data).is_retired() => Stage::Retired,
-            Some(config) if joining::due(config).is_ok_and(|due| !due.is_nothing()) => Stage::Joining,
+    let later =
+        Config::load_from_outside(config).map(|first| layout::later_epochs(&first.data)).unwrap_or_default();
+    let later = later.into_iter().map(|(_, directory)| directory.join(layout::CONFIG));
+    let server = |path: PathBuf| {
+        let stage = match Config::load_from_outside(&path) {
+            Ok(config) if Files::new(&config.data).is_retired() => Stage::Retired,
+            Ok(config) if joining::due(&config).is_ok_and(|due| !due.is_nothing()) => Stage::Joining,
             _ => Stage::Serving,
         };
-        next = config.and_then(|config| beside::next_config(&config.data));
-        servers.push(Server { path, stage });
-    }
-    servers
+        Server { path, stage }
+    };
+    std::iter::once(config.to_owned()).chain(later).map(server).collect()
 }
 
 /// The configurations of those that have not retired, the oldest first.

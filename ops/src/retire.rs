@@ -1,37 +1,18 @@
-//! The end of an epoch on one member's machine: the next server takes over what was decided, and the old one is no longer started.
-//!
-//! # Specification
-//!
-//! While the member's servers are off:
-//!
-//! 1. The epoch has handed over its open mails, or its last deadline is over; and the member has retired all epochs before it.
-//! 2. The backup has every leaf and every token that the old server has.
-//! 3. The next server takes in the old one's archive, and the backup.
-//! 4. What is left of the old share is overwritten, and the server is marked as retired.
-//!
-//! A member that joined with the next epoch has no old server, and one that left no next. It can be run again at any time, also with a newer backup.
-//!
-//! # Guarantees
-//!
-//! No server retires before the next one can prove all that the old one could (test `an_epoch_retires_and_takes_nothing_along`).
+//! `node retire`, which scripts for version 0.1.0-2 call. Epochs retire by themselves, so it only does something for an
+//! epoch that can't: one without the quorum for its hand-over, or whose ledger is not archived yet.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
-use fairpost_node::config::{Config, credential};
+use fairpost_node::config::Config;
 use fairpost_node::epochs::known::{self, Files};
-use fairpost_node::epochs::resharings;
-use fairpost_node::keys::{self, ShareFile};
-use fairpost_node::store::{self, Archive, Folder, Home, Ledger, Memory};
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::trust::Trust;
 
-use crate::backup::{self, Restored, Usable};
+use crate::backup::{self, Restored};
 use crate::evidence::Progress;
 use crate::lineage::{self, Stage};
 use crate::settings;
 
-/// Why the epoch is not retired here.
+/// Why the epoch does not retire.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A configuration, or a file that it names.
@@ -43,46 +24,20 @@ pub enum Error {
     /// The backup.
     #[error(transparent)]
     Backup(#[from] backup::Error),
-    /// A server's databases.
-    #[error(transparent)]
-    Store(#[from] store::Error),
-    /// The share's file.
-    #[error(transparent)]
-    Share(#[from] keys::Error),
-    /// What is left of a resharing.
-    #[error(transparent)]
-    Resharing(#[from] fairpost_node::ceremony::Error),
-    /// It is the newest epoch, or none of this member's.
+    /// It is the newest epoch.
     #[error(
-        "no server of this configuration knows of the end of epoch {0}: only an epoch that a change has ended can retire"
+        "this member does not know of the end of epoch {0}: only an epoch that a change has ended can retire"
     )]
     NotEnded(u32),
-    /// An older server is still there.
-    #[error("the server of epoch {0} has not retired yet: that one comes first")]
-    Earlier(u32),
     /// Its mails may still be accepted.
     #[error(
-        "this epoch has not handed over its open mails, which may be accepted until {0}: have its servers run until `fairpostctl status` says that it has. \
-         With --even-so mails that have no verdict may never get one"
+        "this epoch has not handed over its open mails, which may be accepted until {0}: keep its members running until \
+         `fairpostctl health` says fine. With --force mails that have no verdict may never get one"
     )]
     TooEarly(Timestamp),
-    /// The next server needs a backup.
-    #[error(
-        "the next server needs what epoch {0} has decided: name a folder that `fairpostctl backup save` has written"
-    )]
-    NoBackup(u32),
-    /// The backup is older than the server.
-    #[error(
-        "the backup lacks {lacks} of {node}, and nothing was changed: save again with `fairpostctl backup save --epoch {epoch} --node {node}`"
-    )]
-    Stale {
-        /// What, in words.
-        lacks: String,
-        /// The server.
-        node: String,
-        /// Its epoch.
-        epoch: u32,
-    },
+    /// The member's history does not have it yet.
+    #[error("epoch {0} is not archived here yet: start the server, which does that by itself")]
+    NotArchived(u32),
 }
 
 /// What is to retire.
@@ -91,137 +46,59 @@ pub struct Plan<'a> {
     pub config: &'a Path,
     /// The epoch.
     pub epoch: u32,
-    /// The backup's folder.
+    /// The directory of a backup.
     pub backup: Option<&'a Path>,
     /// Whether mails are given up that may still be accepted.
-    pub even_so: bool,
-    /// Whether it is only looked, and nothing changed.
+    pub force: bool,
+    /// Whether nothing is changed.
     pub dry_run: bool,
 }
 
-/// What was done.
-#[derive(Debug, Default)]
-pub struct Retired {
-    /// What the next server has taken over.
-    pub restored: Option<Restored>,
-    /// The share that is destroyed.
-    pub destroyed: Option<PathBuf>,
-    /// The share that is a credential, which its owner has to destroy.
-    pub credential: Option<PathBuf>,
-}
-
-/// A server whose epoch has begun.
-struct Server {
-    config: Config,
-    trust: Trust,
-}
-
-impl Server {
-    fn epoch(&self) -> u32 {
-        self.trust.view().epoch()
-    }
-
-    fn files(&self) -> Files {
-        Files::new(&self.config.data)
-    }
-
-    /// Whether it has the claims of a quorum of the epoch before.
-    fn has_taken_over(&self) -> bool {
-        let before = self.epoch().checked_sub(1).and_then(|before| self.trust.view_of(before));
-        before.is_some_and(|before| {
-            let members = (0..).take(before.members().len());
-            members.filter(|member| self.files().path_of_claims_before(*member).exists()).count()
-                >= before.quorum().q()
-        })
-    }
-}
-
-/// Retires the epoch on this machine.
+/// Makes sure that the epoch needs nothing more on this machine. Returns what was restored for that, if anything.
 ///
 /// # Errors
 ///
-/// Why it can't. The old server is as it was then.
-pub async fn retire(plan: &Plan<'_>, now: Timestamp, progress: Progress<'_>) -> Result<Retired, Error> {
-    let (old, next) = servers(plan, now)?;
-    // Held to the end: the server must not start meanwhile.
-    let folder =
-        old.as_ref().map(|old| backup::take_folder(&old.config, &old.trust)).transpose()?.map(Arc::new);
-    let mut retired = Retired::default();
-    if let Some(next) = &next {
-        let no_backup = || Error::NoBackup(plan.epoch);
-        let usable = Usable::check(plan.backup.ok_or_else(no_backup)?, &next.trust, next.epoch(), progress)?;
-        let size = usable.size(plan.epoch).ok_or_else(no_backup)?;
-        if let Some((old, folder)) = old.as_ref().zip(folder.clone()) {
-            compare(old, folder, size, &usable).await?;
-        }
-        let _next = backup::take_folder(&next.config, &next.trust)?;
-        if !plan.dry_run {
-            let (archive, memory) =
-                (Archive::create(&next.config.data, &Memory::default())?, Memory::default());
-            if let Some(before) =
-                old.as_ref().map(|old| Archive::open(&old.config.data, &memory)).transpose()?.flatten()
-            {
-                archive.take_over(&before)?;
-            }
-            retired.restored = Some(usable.restore(&archive)?);
+/// Why it can't retire. Nothing is changed then.
+pub fn retire(plan: &Plan<'_>, now: Timestamp, progress: Progress<'_>) -> Result<Option<Restored>, Error> {
+    let (mut old, mut next, mut has_later) = (None, None, false);
+    for server in lineage::all(plan.config).into_iter().filter(|server| server.stage != Stage::Joining) {
+        let config = Config::load_from_outside(&server.path).map_err(settings::Error::from)?;
+        let (trust, files) = (settings::own_trust(&config)?, Files::new(&config.data));
+        let epoch = trust.view().epoch();
+        has_later |= epoch > plan.epoch;
+        if epoch == plan.epoch {
+            old = Some(files);
+        } else if epoch.checked_sub(1) == Some(plan.epoch) {
+            next = Some((config, trust, files));
         }
     }
-    if let Some(old) = old.filter(|_| !plan.dry_run) {
-        // A crash at its epoch's beginning can have left the share there as well.
-        resharings::erase(&old.config.data)?;
-        if credential::is(&old.config.share) {
-            retired.credential = Some(old.config.share.clone());
-        } else {
-            ShareFile::destroy(&old.config.share)?;
-            retired.destroyed = Some(old.config.share.clone());
-        }
-        old.files().put_retired()?;
+    let ended = old.as_ref().map(Files::next).transpose()?.flatten();
+    if ended.is_none() && !has_later {
+        return Err(Error::NotEnded(plan.epoch));
     }
-    Ok(retired)
-}
-
-/// The member's server of the epoch, unless that has retired, and the first that runs after it; if the epoch may retire now.
-fn servers(plan: &Plan<'_>, now: Timestamp) -> Result<(Option<Server>, Option<Server>), Error> {
-    let (mut old, mut next, mut ended, mut is_handed_over) = (None, None, None, None);
-    for found in lineage::all(plan.config).into_iter().filter(|found| found.stage != Stage::Joining) {
-        let config = Config::load_from_outside(&found.path).map_err(settings::Error::from)?;
-        let server = Server { trust: settings::own_trust(&config)?, config };
-        if server.epoch() == plan.epoch {
-            ended = server.files().next()?;
-            is_handed_over = Some(server.files().is_settled());
-        } else if server.epoch().checked_sub(1) == Some(plan.epoch) {
-            ended = server.files().own()?;
-            is_handed_over = is_handed_over.or(Some(server.has_taken_over()));
-        }
-        match (found.stage, server.epoch()) {
-            (Stage::Retired, _) => {}
-            (_, epoch) if epoch < plan.epoch => return Err(Error::Earlier(epoch)),
-            (_, epoch) if epoch == plan.epoch => old = Some(server),
-            _ => next = next.or(Some(server)),
-        }
+    let old = old.filter(|old| !old.is_retired());
+    let is_handed_over = old.as_ref().is_none_or(Files::is_settled);
+    if let Some(deadline) = ended.map(|ended| ended.last_deadline_before())
+        && !(is_handed_over || plan.force || deadline <= now)
+    {
+        return Err(Error::TooEarly(deadline));
     }
-    let ended = ended.ok_or(Error::NotEnded(plan.epoch))?;
-    let last = ended.last_deadline_before();
-    if now < last && !plan.even_so && is_handed_over != Some(true) && !ended.is_after_loss() {
-        return Err(Error::TooEarly(last));
+    // Such scripts go on to delete the epoch's databases.
+    let lacks_copy = has_later && old.as_ref().is_some_and(|old| !old.is_copied());
+    if lacks_copy && is_handed_over && plan.backup.is_none() {
+        return Err(Error::NotArchived(plan.epoch));
     }
-    Ok((old, next))
-}
-
-/// That the backup, whose log has this size, has all that the old server has: whoever has opened a mail by a token of it must not outlast the proof.
-async fn compare(old: &Server, folder: Arc<Folder>, size: u64, usable: &Usable) -> Result<(), Error> {
-    let without_token = usable.without_token(old.epoch())?;
-    let ledger = Ledger::open(Home::new(folder, Memory::default(), |_| ()))?;
-    let leaves = ledger.state().log.size().saturating_sub(size);
-    let mut tokens = 0;
-    for (exchange, verdict) in &without_token {
-        tokens += usize::from(ledger.token(exchange, *verdict)?.is_some());
+    if plan.dry_run {
+        return Ok(None);
     }
-    ledger.close().await?;
-    let lacks = match (leaves, tokens) {
-        (0, 0) => return Ok(()),
-        (0, _) => format!("{tokens} of the tokens"),
-        _ => format!("{leaves} of the verdicts"),
-    };
-    Err(Error::Stale { lacks, node: old.config.name.clone(), epoch: old.epoch() })
+    let restored =
+        plan.backup.filter(|_| lacks_copy).map(|backup| backup::restore(backup, plan.config, progress));
+    let restored = restored.transpose()?;
+    if plan.force {
+        let _stopped =
+            next.as_ref().map(|(config, trust, _)| backup::take_folder(config, trust)).transpose()?;
+        old.map(|old| old.put_settled()).transpose()?;
+        next.map(|(.., files)| files.put_before_retired()).transpose()?;
+    }
+    Ok(restored)
 }

@@ -10,7 +10,7 @@ use fairpost_proto::revocation::{self, ApprovedRevocation};
 use fairpost_proto::view::View;
 use tonic::Code;
 
-use crate::cluster::admin;
+use crate::cluster::{admin, in_epoch};
 use crate::operator::Operator;
 use crate::status::explain;
 
@@ -125,7 +125,7 @@ pub async fn revoke(view: &View, operator: &Operator, approved: &ApprovedRevocat
             Err(problem) => problem,
             Ok(mut client) => {
                 let request = RevokeCertificateRequest { revocation: approved.to_bytes() };
-                match client.revoke_certificate(request).await {
+                match client.revoke_certificate(in_epoch(Some(view.epoch()), request)).await {
                     Ok(_) => return Ok(()),
                     Err(status) if status.code() == Code::FailedPrecondition => {
                         return Err(Error::Refused { name: member.name.clone(), problem: explain(&status) });
@@ -139,39 +139,34 @@ pub async fn revoke(view: &View, operator: &Operator, approved: &ApprovedRevocat
     Err(Error::Silent { epoch: view.epoch(), problems: problems.join("; ") })
 }
 
-/// Hands the revocations of one epoch on to the next. Gives those that have to be approved anew, since others may do so there.
+/// The revocations of this view's epoch, from the first member that answers.
 ///
 /// # Errors
 ///
-/// If nobody has them, or takes them.
-pub async fn hand_on(from: &View, to: &View, operator: &Operator) -> Result<Vec<ApprovedRevocation>, Error> {
-    let (mut known, mut problems) = (None, Vec::new());
-    for member in from.members() {
+/// If no member answers.
+pub async fn list(view: &View, operator: &Operator) -> Result<Vec<ApprovedRevocation>, Error> {
+    let mut problems = Vec::new();
+    for member in view.members() {
+        let request = in_epoch(Some(view.epoch()), ListRevocationsRequest {});
         let asked = match admin(operator, member, ORDERED) {
             Err(problem) => Err(problem),
+            // Each may come with a CRL.
             Ok(client) => {
-                // Each may have a list of its authority with it.
                 let mut client = client.max_decoding_message_size(usize::MAX);
-                client.list_revocations(ListRevocationsRequest {}).await.map_err(|status| explain(&status))
+                client.list_revocations(request).await.map_err(|status| explain(&status))
             }
         };
         match asked {
-            Ok(revocations) => {
-                known = Some(revocations.into_inner().revocations);
-                break;
+            Ok(list) => {
+                return list
+                    .into_inner()
+                    .revocations
+                    .iter()
+                    .map(|one| Ok(ApprovedRevocation::parse(one)?))
+                    .collect();
             }
             Err(problem) => problems.push(format!("{}: {problem}", member.name)),
         }
     }
-    let silent = || Error::Silent { epoch: from.epoch(), problems: problems.join("; ") };
-    let mut left = Vec::new();
-    for revocation in known.ok_or_else(silent)? {
-        let approved = ApprovedRevocation::parse(&revocation)?;
-        match revoke(to, operator, &approved).await {
-            Ok(()) => {}
-            Err(Error::Revocation(_)) => left.push(approved),
-            Err(other) => return Err(other),
-        }
-    }
-    Ok(left)
+    Err(Error::Silent { epoch: view.epoch(), problems: problems.join("; ") })
 }

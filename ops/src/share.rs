@@ -26,7 +26,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 use zeroize::Zeroizing;
 
-use crate::cluster::admin;
+use crate::cluster::{admin, in_epoch};
 use crate::operator::{self, Operator};
 use crate::settings;
 use crate::status::explain;
@@ -90,6 +90,8 @@ pub enum Error {
 
 /// A node, and who may tell it to open and close its share.
 pub struct Door {
+    /// Whose share is meant; none: that of the current epoch.
+    epoch: Option<u32>,
     member: Member,
     operator: Operator,
     patience: Duration,
@@ -108,7 +110,7 @@ pub struct Here {
 impl Door {
     /// A member of the cluster, told by an operator.
     pub fn new(member: &Member, operator: Operator, patience: Duration) -> Self {
-        Self { member: member.clone(), operator, patience }
+        Self { member: member.clone(), operator, patience, epoch: None }
     }
 
     /// Opens the share in the node.
@@ -119,7 +121,11 @@ impl Door {
     pub async fn open(&self, passphrase: Option<&Passphrase>) -> Result<(), Error> {
         let passphrase = passphrase.map(|passphrase| passphrase.reveal().as_bytes().to_vec());
         let request = OpenShareRequest { passphrase: passphrase.unwrap_or_default() };
-        self.admin()?.open_share(request).await.map(drop).map_err(|status| self.explain(&status))
+        self.admin()?
+            .open_share(in_epoch(self.epoch, request))
+            .await
+            .map(drop)
+            .map_err(|status| self.explain(&status))
     }
 
     /// Has the node forget its share.
@@ -129,7 +135,7 @@ impl Door {
     /// [`Error::Silent`], [`Error::Refused`].
     pub async fn close(&self) -> Result<(), Error> {
         self.admin()?
-            .close_share(CloseShareRequest {})
+            .close_share(in_epoch(self.epoch, CloseShareRequest {}))
             .await
             .map(drop)
             .map_err(|status| self.explain(&status))
@@ -169,8 +175,12 @@ impl Here {
             }
         };
         let (member, _) = settings::identify(&config, &members, &config.trust)?;
-        let door =
-            Door { member: at_home(&config, member), operator: Operator::open(&config.identity)?, patience };
+        let door = Door {
+            member: at_home(&config, member),
+            operator: Operator::open(&config.identity)?,
+            patience,
+            epoch: Some(trust.view().epoch()),
+        };
         Ok(Self { config, trust, joins, door })
     }
 

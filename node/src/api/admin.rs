@@ -14,7 +14,6 @@ use fairpost_api::v1::{
     TransferLeadResponse,
 };
 use fairpost_proto::ids::Timestamp;
-use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
@@ -37,7 +36,7 @@ const LONGEST_FILTER: usize = 1024;
 pub struct AdminService {
     pub gate: Gate,
     pub own: Own,
-    pub metrics: PrometheusHandle,
+    pub metrics: crate::telemetry::Exporter,
     pub index: u16,
     pub admission: Arc<Admission>,
     /// Held by the thread that opens or closes the share.

@@ -15,6 +15,7 @@ pub struct ClusterService {
     pub name: String,
     /// The newest that this node knows.
     pub trust: watch::Receiver<Arc<Trust>>,
+    pub engines: super::engines::Engines,
 }
 
 #[tonic::async_trait]
@@ -29,7 +30,7 @@ impl Cluster for ClusterService {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: self.trust.borrow().cluster().as_bytes().to_vec(),
             server_time_millis: clock::now().millis(),
-            level: 0,
+            level: self.engines.newest().map_or(0, |engine| engine.member.level().get().into()),
         }))
     }
 }

@@ -1,8 +1,8 @@
-//! The service for operators who lead a cluster to its next epoch: for servers of this one, and for those that join.
+//! The service by which operators reconfigure a cluster. A call says by its content whether it is for the epoch that
+//! ends or for the one that begins, so both can share a port.
 
 use std::sync::Arc;
 
-use ed25519_dalek::SigningKey;
 use fairpost_api::v1::epochs_server::Epochs;
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
@@ -14,44 +14,69 @@ use fairpost_proto::ceremony::NewShares;
 use fairpost_proto::change::ApprovedChange;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::trust::Trust;
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use super::auth::Gate;
+use super::engines::{Engines, Pending, Serving};
 use super::error::{self, Answer};
-use crate::config::Config;
 use crate::epochs::joining::{self, Joining};
 use crate::epochs::known::Begun;
 use crate::epochs::member::Member;
+use crate::epochs::successor::Succession;
 use crate::epochs::{ending, take_over};
+use crate::history;
 use crate::host::clock;
 use crate::keys::Passphrase;
 
 const NOT_YET: &str = "this server's epoch has not begun yet";
 
-/// Which part this server has.
-#[expect(clippy::large_enum_variant, reason = "there is one")]
-pub enum Part {
-    Member(Arc<Member>),
-    /// It waits for the change by which it joins; and hears when that is there.
-    Waiting(Waiting, watch::Sender<bool>),
-    /// It waits for the next epoch; and hears when that has begun.
-    Joining(Joining, watch::Sender<bool>),
-}
-
-/// A server that is to join by a change which it does not know yet.
-#[derive(Clone)]
-pub struct Waiting {
-    pub config: Config,
-    pub identity: Arc<SigningKey>,
-    pub trust: Trust,
-}
-
 pub struct EpochService {
+    /// Admits whom any engine here admits.
     pub gate: Gate,
-    pub part: Part,
+    pub engines: Engines,
+    pub succession: Arc<Succession>,
+    pub history: history::Handle,
+}
+
+impl EpochService {
+    /// The engine of the epoch that ends, for an operator.
+    fn ending<T>(&self, request: &Request<T>) -> Result<Arc<Member>, Status> {
+        self.gate.operator_alone(request)?;
+        Ok(Arc::clone(&self.engines.of(request).map_err(|_| not_now(&NOT_YET))?.member))
+    }
+
+    /// The engine of the epoch that this change ends.
+    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<Serving>> {
+        self.engines.get(change.change().epoch() - 1)
+    }
+
+    /// The epoch that waits for its shares, for an operator or a member.
+    fn joining<T>(&self, request: &Request<T>) -> Result<Joining, Status> {
+        let pending = self.engines.pending();
+        pending.as_ref().map_or(&self.gate, |pending| &pending.gate).operator(request)?;
+        pending
+            .and_then(|pending| pending.joining)
+            .ok_or_else(|| not_now(&"this server does not know the change yet"))
+    }
+
+    /// Gives a change to a member that has no epoch yet. Returns whether it joins by that.
+    async fn prepare_newcomer(&self, pending: Pending, change: ApprovedChange) -> Result<bool, Status> {
+        let (trust, succession) = (self.history.trust(), Arc::clone(&self.succession));
+        off(move || {
+            let takes = match &pending.joining {
+                Some(joining) if joining.is_of(&change) => return Ok(true),
+                Some(joining) => joining.take_other(&trust, &change),
+                None => joining::take_change(&succession.config, &succession.identity, &trust, &change)
+                    .map(|()| true),
+            };
+            let takes = takes.map_err(|error| not_now(&error))?;
+            pending.done.send_if_modified(|done| takes && !std::mem::replace(done, true));
+            Ok(takes)
+        })
+        .await
+    }
 }
 
 fn malformed(field: &'static str, problem: &impl std::fmt::Display) -> Status {
@@ -72,47 +97,42 @@ async fn off<T: Send + 'static>(
 #[tonic::async_trait]
 impl Epochs for EpochService {
     async fn get_next_card(&self, request: Request<GetNextCardRequest>) -> Answer<GetNextCardResponse> {
-        self.gate.operator_alone(&request)?;
-        let Part::Member(member) = &self.part else { return Err(not_now(&NOT_YET)) };
-        let beside = member.beside.clone();
-        let card = off(move || beside.card().map_err(|error| not_now(&error))).await?;
+        let member = self.ending(&request)?;
+        let card =
+            off(move || member.successor.card(member.level()).map_err(|error| not_now(&error))).await?;
         Ok(Response::new(GetNextCardResponse { card }))
     }
 
     async fn prepare_epoch(&self, request: Request<PrepareEpochRequest>) -> Answer<PrepareEpochResponse> {
-        self.gate.operator_alone(&request)?;
+        let pending = self.engines.pending();
+        let of_change = || pending.as_ref().map(|pending| pending.gate.operator_alone(&request));
+        self.gate.operator_alone(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
         let change = request.into_inner().change;
         let change = ApprovedChange::parse(&change).map_err(|error| malformed("change", &error))?;
-        let runs = match &self.part {
-            Part::Member(member) => {
-                let beside = member.beside.clone();
-                off(move || beside.prepare(&change).map_err(|error| not_now(&error))).await?
+        let runs = if let Some(engine) = self.ended_by(&change) {
+            let member = Arc::clone(&engine.member);
+            off(move || member.successor.prepare(&change, member.level()).map_err(|error| not_now(&error)))
+                .await?
+        } else if let Some(pending) = pending.filter(|_| self.engines.newest().is_none()) {
+            if change.change().epoch() - 1 > self.history.trust().view().epoch() {
+                self.history.refresh_trust().await;
             }
-            Part::Waiting(Waiting { config, identity, trust }, done) => {
-                joining::take_change(config, identity, trust, &change).map_err(|error| not_now(&error))?;
-                done.send_replace(true);
-                true
-            }
-            Part::Joining(joining, _) if joining.is_of(&change) => true,
-            Part::Joining(joining, done) => {
-                let takes = joining.take_other(&change).map_err(|error| not_now(&error))?;
-                done.send_if_modified(|done| takes && !std::mem::replace(done, true));
-                takes
-            }
+            self.prepare_newcomer(pending, change).await?
+        } else {
+            return Err(not_now(&"the epoch that this change ends does not run here"));
         };
         Ok(Response::new(PrepareEpochResponse { runs }))
     }
 
     async fn cancel_change(&self, request: Request<CancelChangeRequest>) -> Answer<CancelChangeResponse> {
-        self.gate.operator_alone(&request)?;
-        let Part::Member(member) = &self.part else { return Err(not_now(&NOT_YET)) };
+        let member = self.ending(&request)?;
         let change = Digest::from_slice(&request.into_inner().change);
         let change = change.ok_or_else(|| malformed("change", &"a digest has 32 bytes"))?;
-        let member = Arc::clone(member);
         let signed = off(move || {
-            let signed = member.ending.cancel(change).map_err(|error| not_now(&error))?;
+            let signed = joining::change_of(&member.successor.config) == Some(change)
+                || member.ending.cancel(change).map_err(|error| not_now(&error))?;
             if !signed {
-                member.beside.cancel(change).map_err(|error| not_now(&error))?;
+                member.successor.cancel(change, member.level()).map_err(|error| not_now(&error))?;
             }
             Ok(signed)
         });
@@ -120,40 +140,33 @@ impl Epochs for EpochService {
     }
 
     async fn open_old_share(&self, request: Request<OpenOldShareRequest>) -> Answer<OpenOldShareResponse> {
-        self.gate.operator(&request)?;
-        let Part::Joining(joining, _) = &self.part else {
-            return Err(not_now(&"this server does not wait for the share of an earlier epoch"));
-        };
+        let joining = self.joining(&request)?;
         let passphrase = Zeroizing::new(request.into_inner().passphrase);
         let passphrase = Passphrase::new(&passphrase).map_err(|error| malformed("passphrase", &error))?;
-        let joining = joining.clone();
         off(move || joining.open(passphrase).map_err(|error| not_now(&error))).await?;
         Ok(Response::new(OpenOldShareResponse {}))
     }
 
     async fn reshare(&self, request: Request<ReshareRequest>) -> Answer<ReshareResponse> {
-        self.gate.operator(&request)?;
-        let joining = match &self.part {
-            Part::Joining(joining, _) => joining,
-            Part::Waiting(..) => return Err(not_now(&"this server does not know the change yet")),
-            Part::Member(_) => {
-                return Err(not_now(&"this server is a member of its epoch, and waits for no new share"));
-            }
-        };
-        let (joining, transcript) = (joining.clone(), request.into_inner().transcript);
+        let (joining, transcript) = (self.joining(&request)?, request.into_inner().transcript);
         let said = off(move || joining.reshare(&transcript).map_err(|error| malformed("transcript", &error)));
         let said = said.await?;
         Ok(Response::new(ReshareResponse { messages: said.messages, lost: said.lost.unwrap_or_default() }))
     }
 
     async fn end_epoch(&self, request: Request<EndEpochRequest>) -> Answer<EndEpochResponse> {
+        if self.engines.newest().is_none() {
+            return after_loss(self.joining(&request)?, request.into_inner()).await;
+        }
         self.gate.operator(&request)?;
-        let member = match &self.part {
-            Part::Member(member) => member,
-            Part::Joining(joining, _) => return after_loss(joining.clone(), request.into_inner()).await,
-            Part::Waiting(..) => return Err(not_now(&NOT_YET)),
-        };
-        let request = request.into_inner();
+        let engine = match ApprovedChange::parse(&request.get_ref().change) {
+            Ok(change) => self
+                .ended_by(&change)
+                .ok_or_else(|| not_now(&"the epoch that this change ends does not run here")),
+            Err(_) => self.engines.of(&request),
+        }?;
+        engine.gate.operator(&request)?;
+        let (member, request) = (&engine.member, request.into_inner());
         let ends = Arc::clone(member);
         let given = off(move || {
             ends.ending.end(&request, clock::now()).map_err(|error| match error {
@@ -171,39 +184,40 @@ impl Epochs for EpochService {
     }
 
     async fn begin_epoch(&self, request: Request<BeginEpochRequest>) -> Answer<BeginEpochResponse> {
-        self.gate.operator(&request)?;
+        let pending = self.engines.pending();
+        let of_change = || pending.as_ref().map(|pending| pending.gate.operator(&request));
+        self.gate.operator(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
         let BeginEpochRequest { trust, starts } = request.into_inner();
         let begun = off(move || {
             let trust = Trust::parse(&trust).map_err(|error| malformed("trust", &error))?;
             Begun::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
         let begun = begun.await?;
-        match &self.part {
-            Part::Joining(joining, done) => {
-                let joining = joining.clone();
+        let epoch = begun.trust.view().epoch();
+        if let Some(before) = self.engines.get(epoch - 1) {
+            Arc::clone(&before.member).take_next(begun.clone()).await.map_err(error::internal)?;
+        }
+        self.history.learn(&begun.trust);
+        let has_begun = self.engines.newest().is_some_and(|newest| newest.epoch() >= epoch);
+        match pending.filter(|_| !has_begun) {
+            Some(Pending { joining: Some(joining), done, .. }) => {
                 off(move || joining.begin(&begun).map_err(|error| not_now(&error))).await?;
                 done.send_replace(true);
             }
-            Part::Member(member) => {
-                Arc::clone(member).take_next(begun).await.map_err(error::internal)?;
-            }
-            Part::Waiting(..) => return Err(not_now(&NOT_YET)),
+            Some(_) => return Err(not_now(&NOT_YET)),
+            // Its directory is there, and is about to be opened: whoever tells it must try again.
+            None if !has_begun && self.succession.is_prepared(epoch) => return Err(not_now(&NOT_YET)),
+            None => {}
         }
         Ok(Response::new(BeginEpochResponse {}))
     }
 
     async fn get_claims(&self, request: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
-        let Part::Member(member) = &self.part else {
-            self.gate.member(&request)?;
-            return Err(not_now(&NOT_YET));
-        };
-        let GetClaimsRequest { epoch, offset } = *request.get_ref();
-        let newest = Arc::clone(&member.newest.borrow());
+        let (GetClaimsRequest { epoch, offset }, newest) = (*request.get_ref(), self.history.trust());
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
         Gate::new(next.unwrap_or(newest.view())).member(&request)?;
-        let claims = member
-            .claims(epoch)
-            .ok_or_else(|| not_now(&"this server has no claims of that epoch to give"))?;
+        let claims = self.engines.all().iter().find_map(|engine| engine.member.claims(epoch));
+        let claims = claims.ok_or_else(|| not_now(&"this server has no claims of that epoch to give"))?;
         let size = claims.size();
         let piece = off(move || claims.piece(offset, take_over::PIECE).map_err(error::internal)).await?;
         Ok(Response::new(GetClaimsResponse { size, piece }))

@@ -1,4 +1,7 @@
-//! The service for senders and recipients.
+//! The service for senders and recipients, within one epoch. [`router`] finds the epoch.
+
+mod forward;
+pub mod router;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,30 +13,24 @@ use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::entry::Demand;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::level::Level;
 use fairpost_proto::posting::Posting;
 use fairpost_proto::request::Method;
 use fairpost_proto::vote::Certificate;
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
 use super::admission::layer::Arrival;
 use super::admission::{Admission, Client, Who, Working};
-use super::contact::{self, Admitted, Contact};
+use super::contact::{Admitted, Contact};
 use super::error::{self, Answer};
 use super::watch::Watchers;
-use crate::epochs::archives::Archives;
-use crate::epochs::elsewhere::Elsewhere;
 use crate::host::clock;
 use crate::host::spans::{TARGET, step};
 use crate::ledger::{Exchange, Standing};
-use crate::store::{Archived, VerifiedToken};
+use crate::store::VerifiedToken;
 use crate::witness;
-
-/// How long a stream of another epoch's server may last.
-const WATCHED: Duration = Duration::from_secs(300);
 
 pub struct ExchangeService {
     contact: Contact,
@@ -41,25 +38,6 @@ pub struct ExchangeService {
     watchers: Watchers,
     identity: Arc<SigningKey>,
     limit: Duration,
-    elsewhere: Elsewhere,
-    archives: Archives,
-}
-
-/// Answers for an exchange of another epoch: from a backup, or by what a server of that epoch says.
-macro_rules! elsewhere {
-    ($service:ident, $request:ident, $method:ident, $kind:expr, $answer:expr) => {
-        if let Some(archived) = $service.archived($kind, &$request).await? {
-            return Ok(Response::new($answer(archived)));
-        }
-        let tenure = $service.contact.ledger.tenure();
-        if let Some(servers) = $service.elsewhere.of(tenure, &$request)? {
-            let limit = patience(&$request, $service.limit);
-            let asked = servers.ask($request.into_inner(), limit, |mut client, request| async move {
-                client.$method(request).await
-            });
-            return Box::pin(asked).await;
-        }
-    };
 }
 
 /// A request that holds, and its turn at work.
@@ -78,32 +56,8 @@ impl ExchangeService {
         watchers: Watchers,
         identity: Arc<SigningKey>,
         limit: Duration,
-        elsewhere: Elsewhere,
-        archives: Archives,
     ) -> Self {
-        Self { contact, admission, watchers, identity, limit, elsewhere, archives }
-    }
-
-    /// The exchange, if it is one of an earlier epoch that this node has from a backup, and whoever asks may know.
-    async fn archived(
-        &self,
-        method: Method,
-        request: &Request<PartyRequest>,
-    ) -> Result<Option<Archived>, Status> {
-        let found = self.archives.find(&request.get_ref().nro).map_err(error::internal)?;
-        let Some((view, archived)) = found else { return Ok(None) };
-        let PartyRequest { request: signed, nro, evidence } = request.get_ref().clone();
-        let evidence = Some(evidence).filter(|evidence| !evidence.is_empty());
-        let (client, key) = (Client::of(request), signed.clone());
-        // A later level takes all that an earlier one took.
-        let checked = self.admission.check(&client, &key, move || {
-            contact::admit(&view, Level::NEWEST, method, &signed, &nro, evidence.as_deref())
-        });
-        checked.await?;
-        if let (Method::Proof, Some(dropped)) = (method, archived.exchange.dropped) {
-            return Err(dropped_by_policy(dropped));
-        }
-        Ok(Some(archived))
+        Self { contact, admission, watchers, identity, limit }
     }
 
     /// This node's word that it was shown the NRO now.
@@ -245,22 +199,18 @@ impl ExchangeService {
 #[tonic::async_trait]
 impl Service for ExchangeService {
     async fn redeem(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
-        elsewhere!(self, request, redeem, Method::Redeem, told);
         self.submit(Method::Redeem, Verdict::Released, request).await
     }
 
     async fn withdraw(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
-        elsewhere!(self, request, withdraw, Method::Withdraw, told);
         self.submit(Method::Withdraw, Verdict::Withdrawn, request).await
     }
 
     async fn refuse(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
-        elsewhere!(self, request, refuse, Method::Refuse, told);
         self.submit(Method::Refuse, Verdict::Refused, request).await
     }
 
     async fn get_status(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
-        elsewhere!(self, request, get_status, Method::Status, told);
         let limit = patience(&request, self.limit);
         within(limit, async {
             let taken = self.admit(Method::Status, None, request).await?;
@@ -272,14 +222,6 @@ impl Service for ExchangeService {
     type WatchStream = BoxStream<'static, Result<Outcome, Status>>;
 
     async fn watch(&self, request: Request<PartyRequest>) -> Answer<Self::WatchStream> {
-        if let Some(archived) = self.archived(Method::Status, &request).await? {
-            return Ok(Response::new(stream::once(async { Ok(told(archived)) }).boxed()));
-        }
-        if let Some(servers) = self.elsewhere.of(self.contact.ledger.tenure(), &request)? {
-            // As long as a stream lasts, and more: its server ends it.
-            let watching = Box::pin(servers.watch(request.into_inner(), WATCHED)).await?;
-            return Ok(watching.map(|outcomes| outcomes.boxed()));
-        }
         let limit = patience(&request, self.limit);
         within(limit, async {
             let arrival = request.extensions().get::<Arrival>().cloned();
@@ -291,7 +233,6 @@ impl Service for ExchangeService {
     }
 
     async fn get_proof(&self, request: Request<PartyRequest>) -> Answer<ProofParts> {
-        elsewhere!(self, request, get_proof, Method::Proof, archived_proof);
         let limit = patience(&request, self.limit);
         within(limit, async {
             let taken = self.admit(Method::Proof, None, request).await?;
@@ -337,20 +278,6 @@ impl Service for ExchangeService {
             self.share(&taken.admitted, limit).await.map(Response::new)
         })
         .await
-    }
-}
-
-fn told(archived: Archived) -> Outcome {
-    outcome(Some((archived.exchange, archived.token)))
-}
-
-fn archived_proof(Archived { exchange, certificate, token, .. }: Archived) -> ProofParts {
-    ProofParts {
-        state: state(exchange.leaf.verdict).into(),
-        nro: exchange.nro,
-        evidence: exchange.evidence.unwrap_or_default(),
-        certificate,
-        token: token.to_bytes().to_vec(),
     }
 }
 

@@ -6,10 +6,13 @@
 //! | `Cluster` | anybody | [`cluster`] |
 //! | `Peer`, `Consensus` | members of the view, by TLS client certificate | [`peer`], [`raft`] |
 //! | `Tokens` | members; anybody who has made a token may hand it in | [`tokens`] |
+//! | `History` | members and operators of the newest view | [`history`] |
+//! | `Epochs` | operators and members | [`epochs`] |
 //! | `Audit` | operators alone | [`audit`] |
 //! | `Admin` | operators and members, likewise; what changes something, operators alone; the own share and TLS key, also this node's own identity | [`admin`] |
 //! | `Ceremony` | operators and members of the proposal, likewise | [`service`](crate::ceremony::service) |
 //!
+//! [`engines`] finds the epoch that a call is for.
 //! [`admission`] says whose request is served now, and whose later or not at all. [`contact`] takes a party's request through the cluster,
 //! and [`watch`] waits with it for a verdict; [`members`](crate::members) is this node's side of the calls to others.
 
@@ -21,8 +24,10 @@ mod blame;
 mod body;
 pub mod calls;
 pub mod cluster;
+pub mod engines;
 pub mod epochs;
 pub mod exchange;
+pub mod history;
 mod level;
 pub mod metrics;
 pub mod peer;

@@ -160,7 +160,7 @@ fn answer(
 /// Carries Raft's messages to the other members.
 #[derive(Clone)]
 pub struct RaftTransport {
-    group: ClusterId,
+    group: Group,
     members: Arc<[ConsensusClient<Channel>]>,
     /// The connections for snapshots, if they have their own.
     snapshots: Arc<[ConsensusClient<Channel>]>,
@@ -178,7 +178,7 @@ impl Line {
     /// Opens it with its first message: that way there is one round trip, and Raft does not wait for two.
     async fn open(
         mut client: ConsensusClient<Channel>,
-        group: ClusterId,
+        group: Group,
         first: RaftMessage,
     ) -> Result<Self, Status> {
         let (messages, receiver) = mpsc::channel(1);
@@ -198,7 +198,19 @@ impl RaftTransport {
     /// The Raft of this group, over these connections by index.
     pub fn new(group: ClusterId, members: Vec<ConsensusClient<Channel>>) -> Self {
         let members: Arc<[_]> = members.into();
-        Self { group, snapshots: Arc::clone(&members), members, lines: Arc::default() }
+        Self {
+            group: Group { id: group, epoch: None },
+            snapshots: Arc::clone(&members),
+            members,
+            lines: Arc::default(),
+        }
+    }
+
+    /// The same for one of several epochs that may run at a member's address.
+    #[must_use]
+    pub const fn for_epoch(mut self, epoch: u32) -> Self {
+        self.group.epoch = Some(epoch);
+        self
     }
 
     /// The same, where snapshots go over connections of their own. What a member has not read of a snapshot, because its disk is slow, takes
@@ -290,10 +302,20 @@ fn among(members: &[ConsensusClient<Channel>], to: u64) -> Result<ConsensusClien
     client.cloned().ok_or_else(|| Error::Unreachable(format!("there is no member {to}")))
 }
 
+/// Which Raft a call is for. That of a key ceremony has no epoch.
+#[derive(Clone, Copy)]
+struct Group {
+    id: ClusterId,
+    epoch: Option<u32>,
+}
+
 /// The call, for this group.
-fn about<T>(group: ClusterId, message: T) -> Request<T> {
+fn about<T>(group: Group, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.metadata_mut().insert_bin(GROUP, MetadataValue::from_bytes(group.as_bytes()));
+    request.metadata_mut().insert_bin(GROUP, MetadataValue::from_bytes(group.id.as_bytes()));
+    if let Some(epoch) = group.epoch {
+        request.metadata_mut().insert(fairpost_api::FOR_EPOCH, epoch.into());
+    }
     request
 }
 

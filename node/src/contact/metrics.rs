@@ -35,17 +35,19 @@ pub(super) fn stage(stage: &'static str, took: Duration) {
 }
 
 /// Counts a request as one that lacks shares, as long as this lives.
-pub(super) struct Missing(());
+pub(super) struct Missing(metrics::Gauge);
 
 impl Missing {
     pub(super) fn begin() -> Self {
-        gauge!("fairpost_shares_missing").increment(1.0);
-        Self(())
+        // The same gauge goes down again, also if another epoch's is shown by then.
+        let missing = gauge!("fairpost_shares_missing");
+        missing.increment(1.0);
+        Self(missing)
     }
 }
 
 impl Drop for Missing {
     fn drop(&mut self) {
-        gauge!("fairpost_shares_missing").decrement(1.0);
+        self.0.decrement(1.0);
     }
 }

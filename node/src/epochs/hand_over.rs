@@ -24,15 +24,14 @@ use std::time::Duration;
 
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
-use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::elsewhere::Elsewhere;
-use super::known::{self, Files};
+use super::known::{self, Begun, Files};
 use super::revocations;
 use super::take_over::TakeOver;
 use super::waiting::{self, Pauses, persist};
@@ -70,7 +69,8 @@ pub struct Options {
     pub sequencer: sequencer::Handle,
     pub peers: Arc<MemberClients>,
     pub credentials: Credentials,
-    pub elsewhere: Elsewhere,
+    /// How this epoch has begun; none if it is the first.
+    pub begun: Option<Begun>,
     /// The newest trust that this server knows.
     pub newest: watch::Receiver<Arc<Trust>>,
 }
@@ -100,6 +100,42 @@ impl HandOver {
         })
     }
 
+    /// When this epoch began; none if it is the first.
+    pub fn begins(&self) -> Option<Timestamp> {
+        self.own.begun.as_ref().map(|begun| begun.from)
+    }
+
+    /// When the last exchange of this epoch expires, once its end is agreed.
+    pub fn last_deadline(&self) -> Option<Timestamp> {
+        let end = self.own.ledger.tenure().ends().filter(|end| end.is_agreed)?;
+        Some(fairpost_proto::epoch::last_deadline(self.own.trust.view(), end.with))
+    }
+
+    /// The same of the epoch before, unless its members are lost.
+    pub fn last_deadline_before(&self) -> Option<Timestamp> {
+        self.own.begun.as_ref().filter(|begun| !begun.is_after_loss()).map(Begun::last_deadline_before)
+    }
+
+    /// Whether no claims are to be expected from the epoch before: it is lost, was retired by hand, or its last
+    /// deadline has passed.
+    fn has_given_up_before(&self) -> bool {
+        self.last_deadline_before().is_none_or(|deadline| deadline < self.own.ledger.state().time)
+            || self.own.files.is_before_retired()
+    }
+
+    /// Whether this epoch needs nothing more from the one before to decide what that has left.
+    pub fn has_taken_over(&self) -> bool {
+        self.own.ledger.tenure().has_taken_over() || self.has_given_up_before()
+    }
+
+    /// Whether this epoch will never be allowed to decide this exchange of an earlier one.
+    pub fn can_never_take_over(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
+        let (trust, tenure) = (&self.own.trust, self.own.ledger.tenure());
+        let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
+        before.is_some_and(|before| tenure.is_kept_before(exchange, created, before.members().len()))
+            || self.has_given_up_before()
+    }
+
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let ending = async {
             tokio::select! {
@@ -117,11 +153,11 @@ impl HandOver {
 
     /// Fetches the claims of the epoch before, and never ends. Who has closed goes on by those that it had then.
     async fn take_over(&self) {
-        let Options { trust, files, ledger, credentials, elsewhere, .. } = &*self.own;
+        let Options { trust, files, ledger, credentials, begun, .. } = &*self.own;
         let (own, tenure) = (trust.view(), ledger.tenure());
         let is_done = matches!(tenure.stage(), Stage::Closed(_))
-            || elsewhere.is_before_over() && tenure.has_taken_over();
-        let begun = files.own().ok().flatten().filter(|begun| !begun.is_after_loss() && !is_done);
+            || self.has_given_up_before() && tenure.has_taken_over();
+        let begun = begun.as_ref().filter(|begun| !begun.is_after_loss() && !is_done);
         if let Some((begun, before)) =
             begun.zip(own.epoch().checked_sub(1).and_then(|before| trust.view_of(before)))
         {
@@ -157,11 +193,15 @@ impl HandOver {
 
     /// Waits until this epoch has ended, and this server knows what is its to hand over.
     async fn end(&self) {
-        let Options { trust, ledger, elsewhere, .. } = &*self.own;
+        let Options { ledger, .. } = &*self.own;
         self.next().await;
         let Some(end) = ledger.tenure().ends() else { return pending().await };
-        if trust.view().epoch() > 0 && !elsewhere.is_before_over() {
-            ledger.tenure().taken_over().await;
+        let pauses = Pauses::new();
+        while !self.has_taken_over() {
+            tokio::select! {
+                () = ledger.tenure().taken_over() => {}
+                () = pauses.pause() => {}
+            }
         }
         waiting::until(end.with).await;
     }
@@ -241,7 +281,9 @@ impl HandOver {
         if self.own.witness.is_share_erased() {
             info!("the share is erased: this server only answers for what its epoch has decided");
         } else {
-            warn!("the share is needed no more, and this server can't erase it on disk: retire the epoch");
+            warn!(
+                "the share is no longer needed, and is a credential that this server can't erase: destroy it"
+            );
         }
     }
 

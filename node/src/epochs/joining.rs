@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ed25519_dalek::SigningKey;
+use fairpost_api::v1::PendingChange;
 use fairpost_proto::armor;
 use fairpost_proto::ceremony::{Action, Kept, NewShares, Resharing, ResharingTranscript, TranscriptError};
 use fairpost_proto::change::{self, ApprovedChange};
+use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold::Share;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
@@ -24,6 +26,7 @@ use super::known::{self, Begun, Files};
 use super::resharings;
 use crate::ceremony::{self, kept};
 use crate::config::{Config, Joins};
+use crate::host::clock;
 use crate::keys::secret_file::destroy;
 use crate::keys::{self, Held, KeySource as _, Passphrase, ShareFile, public_file, read_passphrase};
 
@@ -89,6 +92,8 @@ impl Due {
 /// If its change was not agreed to, or a file is not there.
 pub fn due(config: &Config) -> Result<Due, Error> {
     let Some(Joins { change: own, trust: before, .. }) = &config.joins else { return Ok(Due::Nothing) };
+    let fetched = brought(config).with_file_name(FETCHED_TRUST);
+    let before = if !own.exists() && fetched.exists() { &fetched } else { before };
     let path = [own.clone(), brought(config)].into_iter().find(|path| path.exists());
     let Some(path) = path else {
         return if config.trust.exists() { Ok(Due::Nothing) } else { read_trust(before).map(Due::Change) };
@@ -106,6 +111,16 @@ pub fn due(config: &Config) -> Result<Due, Error> {
     approved.agreed(&trust).map_err(|error| wrong(error.to_string()))?;
     Ok(Due::Epoch(trust, approved))
 }
+
+/// The change by which the epoch with this configuration begins, or has begun.
+pub fn change_of(config: &Config) -> Option<Digest> {
+    let mut files = [config.joins.as_ref()?.change.clone(), brought(config)].into_iter();
+    let text = armor::text(&files.find_map(|path| std::fs::read(path).ok())?);
+    Some(ApprovedChange::parse(&armor::decode(armor::CHANGE, &text).ok()?).ok()?.change().digest())
+}
+
+/// Beside such a change: the trust from before it, which may be newer than the one that the member was created with.
+const FETCHED_TRUST: &str = "before.trust";
 
 /// Where a change is kept that an operator has brought.
 fn brought(config: &Config) -> PathBuf {
@@ -129,9 +144,15 @@ pub fn take_change(
         return Err(Error::NotMember { name: config.name.clone() });
     }
     let (path, text) = (brought(config), armor::encode(armor::CHANGE, &approved.to_bytes()));
-    let written =
-        std::fs::create_dir_all(&config.data).and_then(|()| public_file::write(&path, text.as_bytes()));
-    written.map_err(|source| Error::Io { path, source })
+    // A trust that has the change's epoch already would make a late member wait for the one after.
+    let before = trust.at(change.epoch() - 1).unwrap_or_else(|| trust.clone());
+    let write = || {
+        std::fs::create_dir_all(&config.data)?;
+        let before = armor::encode(armor::TRUST, &before.to_bytes());
+        public_file::write(&path.with_file_name(FETCHED_TRUST), before.as_bytes())?;
+        public_file::write(&path, text.as_bytes())
+    };
+    write().map_err(|source| Error::Io { path: path.clone(), source })
 }
 
 fn read_trust(path: &Path) -> Result<Trust, Error> {
@@ -156,6 +177,8 @@ struct Inner {
     passphrase: Mutex<Option<Passphrase>>,
     file: kept::File,
     kept: Mutex<Option<Kept>>,
+    /// When an operator last worked on the change here.
+    last_step: Mutex<Timestamp>,
 }
 
 /// What a member says next, or why it can't go on.
@@ -188,8 +211,17 @@ impl Joining {
         let kept = Mutex::new(if file.is_encrypted() { None } else { file.get()? });
         let config = config.clone();
         let passphrase = config.passphrase.as_deref().map(read_passphrase).transpose()?;
-        let inner =
-            Inner { config, trust, change, identity, share, passphrase: Mutex::default(), file, kept };
+        let inner = Inner {
+            config,
+            trust,
+            change,
+            identity,
+            share,
+            passphrase: Mutex::default(),
+            file,
+            kept,
+            last_step: Mutex::new(clock::now()),
+        };
         let joining = Self(Arc::new(inner));
         if let Some(passphrase) = passphrase {
             joining.open(passphrase)?;
@@ -223,6 +255,19 @@ impl Joining {
         self.0.passphrase.lock().take()
     }
 
+    /// The change as operators are told of it; none once it can't be applied any more.
+    pub fn pending(&self) -> Option<PendingChange> {
+        let change = self.0.change.change();
+        (clock::now().seconds() <= change.until().seconds()).then(|| PendingChange {
+            change: change.digest().as_bytes().to_vec(),
+            last_step_millis: self.0.last_step.lock().millis(),
+        })
+    }
+
+    pub fn change(&self) -> &ApprovedChange {
+        &self.0.change
+    }
+
     /// Whether this server joins by this change.
     pub fn is_of(&self, change: &ApprovedChange) -> bool {
         self.0.change.change().digest() == change.change().digest()
@@ -233,8 +278,8 @@ impl Joining {
     /// # Errors
     ///
     /// As [`take_change`].
-    pub fn take_other(&self, change: &ApprovedChange) -> Result<bool, Error> {
-        let Inner { config, identity, trust, .. } = &*self.0;
+    pub fn take_other(&self, trust: &Trust, change: &ApprovedChange) -> Result<bool, Error> {
+        let Inner { config, identity, .. } = &*self.0;
         let is_chosen = config.joins.as_ref().is_some_and(|joins| joins.change.exists());
         if !is_chosen {
             take_change(config, identity, trust, change)?;
@@ -252,6 +297,7 @@ impl Joining {
         if transcript.change().change().digest() != self.0.change.change().digest() {
             return Err(Error::OtherChange);
         }
+        *self.0.last_step.lock() = clock::now();
         let resharing: Resharing = transcript.replay(&self.0.trust)?;
         // Without its share this member would say that it has lost it.
         if self.is_locked() {

@@ -85,6 +85,10 @@ pub struct Files {
     signature: PathBuf,
     claims: PathBuf,
     settled: PathBuf,
+    copied: PathBuf,
+    archived: PathBuf,
+    before_retired: PathBuf,
+    imported: PathBuf,
 }
 
 impl Files {
@@ -101,6 +105,10 @@ impl Files {
             signature: file("epoch-signature"),
             claims: file("claims"),
             settled: file("epoch-settled"),
+            copied: file("epoch-copied"),
+            archived: file("epoch-archived"),
+            before_retired: file("epoch-before-retired"),
+            imported: file("archive-imported"),
         }
     }
 
@@ -214,14 +222,56 @@ impl Files {
         write(&self.begins, &own.trust.to_bytes(), &own.starts)
     }
 
-    /// Whether this server has retired: later ones answer for its epoch.
-    pub fn is_retired(&self) -> bool {
-        self.retired.exists()
+    /// Whether the history store has had a copy of this epoch's ledger.
+    pub fn is_copied(&self) -> bool {
+        self.copied.exists()
     }
 
-    /// Keeps, synced, that this server has retired.
-    pub fn put_retired(&self) -> Result<(), Error> {
-        put(&self.retired, b"")
+    pub fn put_copied(&self) -> Result<(), Error> {
+        put(&self.copied, b"")
+    }
+
+    /// Whether this epoch has retired here: by itself, or by `node retire` of version 0.1.0-2.
+    pub fn is_retired(&self) -> bool {
+        self.archived.exists() || self.retired.exists()
+    }
+
+    pub fn is_archived(&self) -> bool {
+        self.archived.exists()
+    }
+
+    /// Keeps, synced, that this epoch's databases are to be deleted.
+    pub fn put_archived(&self) -> Result<(), Error> {
+        put(&self.archived, b"")
+    }
+
+    /// Whether this epoch needs an engine. What version 0.1.0-2 has retired does until its ledger is copied, since its
+    /// archive lacks the log, and tokens without a quorum certificate. Its manual had owners remove the databases.
+    pub fn needs_engine(&self) -> bool {
+        let has_databases = || self.copied.with_file_name(crate::store::Store::Witness.name()).exists();
+        match (self.archived.exists(), self.retired.exists(), self.is_copied()) {
+            (true, ..) | (_, true, true) => false,
+            (_, false, false) => true,
+            _ => has_databases(),
+        }
+    }
+
+    /// Whether an owner has retired the epoch before this one, which then may never hand anything over.
+    pub fn is_before_retired(&self) -> bool {
+        self.before_retired.exists()
+    }
+
+    pub fn put_before_retired(&self) -> Result<(), Error> {
+        if self.is_before_retired() { Ok(()) } else { put(&self.before_retired, b"") }
+    }
+
+    /// Whether the archive of 0.1.0-2 was imported when it had these epochs and log sizes.
+    pub fn has_imported(&self, epochs: &[(u32, u64)]) -> bool {
+        bytes(&self.imported).is_ok_and(|noted| noted == Some(format!("{epochs:?}").into_bytes()))
+    }
+
+    pub fn put_imported(&self, epochs: &[(u32, u64)]) -> Result<(), Error> {
+        put(&self.imported, format!("{epochs:?}").as_bytes())
     }
 }
 

@@ -25,10 +25,10 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tracing::{debug, info};
 
-use super::beside::{self, Beside};
-use super::elsewhere::{Elsewhere, Servers};
 use super::ending::{self, Ending, Given};
+use super::hand_over::HandOver;
 use super::known::{self, Begun};
+use super::successor::{self, Successor};
 use super::words::{self, Word};
 use crate::host::clock;
 use crate::host::halt::halted;
@@ -48,7 +48,7 @@ pub enum Error {
     #[error(transparent)]
     Files(#[from] known::Error),
     #[error(transparent)]
-    Beside(#[from] beside::Error),
+    Successor(#[from] successor::Error),
     #[error(transparent)]
     Members(#[from] members::Error),
     #[error(transparent)]
@@ -63,10 +63,10 @@ pub enum Error {
 pub struct Member {
     pub index: u16,
     pub ending: Ending,
-    pub elsewhere: Elsewhere,
+    pub hand_over: HandOver,
     pub credentials: Credentials,
-    pub beside: Beside,
-    /// The newest trust that this server knows, which anybody may have.
+    pub successor: Successor,
+    /// This epoch's trust, and the next one's once that has its view.
     pub newest: watch::Sender<Arc<Trust>>,
     pub halted: watch::Receiver<bool>,
 }
@@ -96,6 +96,10 @@ impl Member {
             tokio::spawn(Arc::clone(self).finish());
         }
         Ok(())
+    }
+
+    pub fn level(&self) -> fairpost_proto::level::Level {
+        self.ending.ledger.level(self.ending.trust.view())
     }
 
     /// What this member has claimed at the end of that epoch: this server's, or the one before, whose server may have retired.
@@ -188,8 +192,8 @@ impl Member {
         }
         self.ending.files.put_next(begun)?;
         self.ending.ledger.tenure().end(End { with: begun.from, is_agreed: true });
-        self.elsewhere.next(Servers::new(next, &self.credentials)?);
         self.newest.send_replace(Arc::new(begun.trust.clone()));
+        self.successor.succession.changed.notify_one();
         info!(epoch = next.epoch(), from = %begun.from, "the next epoch has its view: its servers decide what is created from then on");
         Ok(true)
     }
@@ -197,8 +201,8 @@ impl Member {
     /// Has the next server be that of the change which this one has signed: another change may have been prepared since.
     fn prepare_signed(&self) -> Result<(), Error> {
         if let Some(asked) = self.ending.files.asked()? {
-            let change = ApprovedChange::parse(&asked.change).map_err(beside::Error::from)?;
-            self.beside.prepare(&change)?;
+            let change = ApprovedChange::parse(&asked.change).map_err(successor::Error::from)?;
+            self.successor.prepare(&change, self.level())?;
         }
         Ok(())
     }

@@ -14,8 +14,9 @@ use tracing::{debug, warn};
 
 use super::member::timed;
 use super::waiting::{Pauses, persist};
-use crate::members::calls::connect;
-use crate::store::Ledger;
+use crate::ledger::Exchanges as _;
+use crate::members::calls::{connect, for_epoch};
+use crate::store::{self, Ledger};
 
 /// How often the ledger is looked at for new ones, at most.
 const EVERY: Duration = Duration::from_secs(1);
@@ -23,7 +24,9 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Hands on each revocation that the ledger has or gets, for as long as it is polled.
 pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credentials: &Credentials) {
     let server = next.member_by_key(own).and_then(|(_, member)| connect(member, credentials).ok());
-    let Some(mut server) = server.map(AdminClient::new) else { return };
+    let Some(mut server) = server.map(|server| AdminClient::new(for_epoch(server, next.epoch()))) else {
+        return;
+    };
     let (mut entries, mut done) = (ledger.watch(), HashSet::new());
     loop {
         let read = ledger.clone();
@@ -46,4 +49,21 @@ pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credential
             return;
         }
     }
+}
+
+/// Whether the ledger of the next epoch has every revocation of this one that counts there.
+pub(crate) fn are_forwarded(
+    ledger: &Ledger,
+    next: &View,
+    next_ledger: &Ledger,
+) -> Result<bool, store::Error> {
+    for revocation in ledger.revocations()? {
+        if let Ok(approved) = ApprovedRevocation::parse(&revocation)
+            && !next_ledger.is_revoked(&approved.revocation().certificate)?
+            && approved.agreed(next).is_ok()
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

@@ -73,7 +73,7 @@ impl TakeOver<'_> {
         let sizes = &watch::Sender::new(held.collect::<Sizes>());
         let missing = members().filter(|(place, _)| self.tenure.claims_before(*place).is_none());
         let fetched = missing.map(|(place, member)| async move {
-            // A member's next server gives them once the old one has retired.
+            // A member that stays gives them at its next address once the old epoch has retired.
             let stays = self.own.member_by_key(member.key_id()).map(|(_, member)| member);
             let servers = std::iter::once(member).chain(stays);
             let servers: Vec<_> = servers.filter_map(|server| connect(server, self.credentials).ok()).collect();

@@ -1,5 +1,6 @@
 //! What a node needs of the machine that it runs on: clocks, the service manager, the log.
 
+pub(crate) mod background;
 pub mod beat;
 pub mod clock;
 pub(crate) mod drain;

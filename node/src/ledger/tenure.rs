@@ -158,6 +158,12 @@ impl Tenure {
         self.before.borrow().values().any(|claims| claims.has(exchange).unwrap_or(false))
     }
 
+    /// Whether so many of the `members` before keep this exchange that no quorum can leave it any more.
+    pub fn is_kept_before(&self, exchange: &ExchangeId, created: Timestamp, members: usize) -> bool {
+        let keep = self.before.borrow().values().filter(|claims| !claims.leaves(exchange, created)).count();
+        self.begins.get().is_some_and(|begins| members.saturating_sub(keep) < begins.quorum)
+    }
+
     /// Whether this server has the claims of a quorum before.
     pub fn has_taken_over(&self) -> bool {
         self.begins.get().is_some_and(|begins| self.before.borrow().len() >= begins.quorum)

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use ed25519_dalek::VerifyingKey;
 use fairpost_api::tls::{ConnectInfo, PeerCertificate};
 use fairpost_proto::chain;
@@ -22,7 +23,7 @@ use tonic::{Request, Status};
 
 /// Tells members and operators from everybody else.
 #[derive(Clone)]
-pub struct Gate(Arc<Roster>);
+pub struct Gate(Arc<ArcSwap<Roster>>);
 
 struct Roster {
     members: Vec<(KeyId, VerifyingKey)>,
@@ -31,21 +32,21 @@ struct Roster {
 }
 
 impl Roster {
-    fn new(members: &[Member], operators: &[VerifyingKey], named_in: String) -> Arc<Self> {
-        Arc::new(Self {
+    fn new(members: &[Member], operators: &[VerifyingKey], named_in: String) -> Arc<ArcSwap<Self>> {
+        Arc::new(ArcSwap::from_pointee(Self {
             members: members.iter().map(|member| (member.key_id(), member.identity)).collect(),
             operators: operators.iter().map(|key| (chain::key_id(key), *key)).collect(),
             named_in,
-        })
+        }))
     }
 
-    fn member(&self, found: KeyId) -> Option<(u16, &VerifyingKey)> {
+    fn member(&self, found: KeyId) -> Option<(u16, VerifyingKey)> {
         let place = self.members.iter().position(|(key, _)| *key == found)?;
-        Some((u16::try_from(place).ok()?, &self.members.get(place)?.1))
+        Some((u16::try_from(place).ok()?, self.members.get(place)?.1))
     }
 
-    fn operator(&self, found: KeyId) -> Option<&VerifyingKey> {
-        self.operators.iter().find(|(key, _)| *key == found).map(|(_, identity)| identity)
+    fn operator(&self, found: KeyId) -> Option<VerifyingKey> {
+        self.operators.iter().find(|(key, _)| *key == found).map(|(_, identity)| *identity)
     }
 }
 
@@ -67,14 +68,21 @@ impl Gate {
         Self(Roster::new(next.members(), &operators, "the change".into()))
     }
 
+    /// From now on this gate and its clones admit these members, and the operators of the newest view alone.
+    pub fn admit(&self, members: &[Member], newest: &View) {
+        let roster =
+            Roster::new(members, &newest.constitution().operators, format!("epoch {}", newest.epoch()));
+        self.0.store(roster.load_full());
+    }
+
     /// The index of the member that calls.
     pub fn member<T>(&self, request: &Request<T>) -> Result<u16, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
-        let (index, identity) = self.0.member(key).ok_or_else(|| {
-            refuse(format!("only members may call this, and {key} is none in {}", self.0.named_in))
+        let (index, identity) = self.0.load().member(key).ok_or_else(|| {
+            refuse(format!("only members may call this, and {key} is none in {}", self.0.load().named_in))
         })?;
-        certificate.speaks_for(identity).map_err(|error| refuse(error.to_string()))?;
+        certificate.speaks_for(&identity).map_err(|error| refuse(error.to_string()))?;
         Ok(index)
     }
 
@@ -90,26 +98,26 @@ impl Gate {
     /// Whether this is the certificate of a member or an operator.
     pub fn knows(&self, certificate: &PeerCertificate) -> bool {
         let key = certificate.identity_key_id();
-        let member = self.0.member(key).map(|(_, identity)| identity);
-        let known = member.or_else(|| self.0.operator(key));
-        known.is_some_and(|identity| certificate.speaks_for(identity).is_ok())
+        let member = self.0.load().member(key).map(|(_, identity)| identity);
+        let known = member.or_else(|| self.0.load().operator(key));
+        known.is_some_and(|identity| certificate.speaks_for(&identity).is_ok())
     }
 
     /// That an operator calls, and no member; gives the operator's key.
     pub fn operator_alone<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
-        let operator = self.0.operator(key).ok_or_else(|| {
-            refuse(format!("only operators may call this, and {key} is none in {}", self.0.named_in))
+        let operator = self.0.load().operator(key).ok_or_else(|| {
+            refuse(format!("only operators may call this, and {key} is none in {}", self.0.load().named_in))
         })?;
-        certificate.speaks_for(operator).map_err(|error| refuse(error.to_string()))?;
+        certificate.speaks_for(&operator).map_err(|error| refuse(error.to_string()))?;
         Ok(key)
     }
 
     /// That an operator calls, or the member with this index and no other.
     pub fn operator_or<T>(&self, request: &Request<T>, own: u16) -> Result<(), Status> {
         let key = certificate(request)?.identity_key_id();
-        match self.0.member(key) {
+        match self.0.load().member(key) {
             Some((index, _)) if index == own => self.member(request).map(|_| ()),
             _ => self.operator_alone(request).map(|_| ()),
         }
@@ -119,14 +127,14 @@ impl Gate {
     pub fn operator<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
-        match self.0.operator(key) {
+        match self.0.load().operator(key) {
             Some(operator) => {
-                certificate.speaks_for(operator).map_err(|error| refuse(error.to_string())).map(|()| None)
+                certificate.speaks_for(&operator).map_err(|error| refuse(error.to_string())).map(|()| None)
             }
-            None if self.0.member(key).is_some() => self.member(request).map(Some),
+            None if self.0.load().member(key).is_some() => self.member(request).map(Some),
             None => Err(refuse(format!(
                 "only operators and members may call this, and {key} is neither in {}",
-                self.0.named_in
+                self.0.load().named_in
             ))),
         }
     }

@@ -1,10 +1,10 @@
 //! The calls themselves: one connection to each member, pinned to its identity. No member can keep a call waiting: each ends in time
 //! ([`within`]; test `endless_answers_of_a_member_delay_nobody`).
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::limits;
+use arc_swap::ArcSwapOption;
 use fairpost_api::tls::{ChannelOptions, Credentials, Pin, Target, TargetError, channel, client_config};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::consensus_client::ConsensusClient;
@@ -14,6 +14,7 @@ use fairpost_api::v1::{
     CommandResult, CompareEntriesRequest, GetNewestRequest, GetStatementRequest, GetTokensRequest,
     GetVotesRequest, GetVotesResponse, HandInTokensRequest, HealRequest, HealResponse, SuspectRequest,
 };
+use fairpost_api::{FOR_EPOCH, limits};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::entry::{Command, Head};
 use fairpost_proto::ids::ExchangeId;
@@ -23,6 +24,8 @@ use fairpost_proto::view::{self, View};
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::debug;
@@ -50,9 +53,9 @@ pub enum Error {
 }
 
 struct Member {
-    peer: PeerClient<Channel>,
-    tokens: TokensClient<Channel>,
-    admin: AdminClient<Channel>,
+    peer: PeerClient<EpochChannel>,
+    tokens: TokensClient<EpochChannel>,
+    admin: AdminClient<EpochChannel>,
     consensus: ConsensusClient<Channel>,
     commands: mpsc::Sender<Forward>,
     votes: mpsc::Sender<Cast>,
@@ -63,18 +66,18 @@ struct Member {
 pub struct MemberClients {
     index: u16,
     members: Vec<Member>,
-    hears: Arc<OnceLock<Box<dyn Hears>>>,
+    hears: Arc<ArcSwapOption<Box<dyn Hears>>>,
 }
 
 impl MemberClients {
     /// Prepares a connection to each member (the own one is never used) and starts the tasks that send.
     pub fn start(view: &View, index: u16, credentials: &Credentials) -> Result<Arc<Self>, Error> {
-        let hears = Arc::new(OnceLock::new());
+        let hears = Arc::new(ArcSwapOption::empty());
         let mut members = Vec::new();
         for (member, index) in view.members().iter().zip(0_u16..) {
             // Raft has a connection of its own, so that a flood of votes can't delay a heartbeat.
             let consensus = consensus_client(connect(member, credentials)?);
-            let channel = connect(member, credentials)?;
+            let channel = for_epoch(connect(member, credentials)?, view.epoch());
             let admin = AdminClient::new(channel.clone()).max_decoding_message_size(limits::STATUS);
             let tokens = TokensClient::new(channel.clone());
             let peer = PeerClient::new(channel)
@@ -105,7 +108,12 @@ impl MemberClients {
 
     /// Where answers with votes go.
     pub fn answer_to(&self, hears: impl Hears) {
-        let _ = self.hears.set(Box::new(hears));
+        self.hears.store(Some(Arc::new(Box::new(hears))));
+    }
+
+    /// Drops whoever got the answers: that one has these clients too, so neither would ever be freed.
+    pub fn close(&self) {
+        self.hears.store(None);
     }
 
     pub fn consensus(&self) -> Vec<ConsensusClient<Channel>> {
@@ -113,7 +121,7 @@ impl MemberClients {
     }
 
     /// Who tells how a member is.
-    pub(crate) fn admin(&self, member: u16) -> Option<AdminClient<Channel>> {
+    pub(crate) fn admin(&self, member: u16) -> Option<AdminClient<EpochChannel>> {
         self.members.get(usize::from(member)).map(|member| member.admin.clone())
     }
 
@@ -150,6 +158,24 @@ impl MemberClients {
         member.commands.try_send(forward).map_err(|_| "too many commands wait for the leader")?;
         receiver.await.map_err(|_| "the call ended without an answer")?
     }
+}
+
+/// A connection all of whose calls are for one epoch.
+pub type EpochChannel = InterceptedService<Channel, ForEpoch>;
+
+/// Names the epoch in each call.
+#[derive(Clone, Copy)]
+pub struct ForEpoch(u32);
+
+impl Interceptor for ForEpoch {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().insert(FOR_EPOCH, self.0.into());
+        Ok(request)
+    }
+}
+
+pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
+    InterceptedService::new(channel, ForEpoch(epoch))
 }
 
 /// A connection to a member, and to nobody else.

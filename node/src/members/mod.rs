@@ -18,7 +18,7 @@ use fairpost_proto::leaf::Round;
 use fairpost_proto::round::Acknowledgement;
 use futures::future::BoxFuture;
 
-pub use self::calls::{Error, MemberClients};
+pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
 use crate::ledger::Claim;
 use crate::messages::{Answer, CertificateBundle, Given, NoShare, Received, TokenCopy};
 

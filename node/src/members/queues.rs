@@ -2,7 +2,7 @@
 //! whoever misses a vote asks for it.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::v1::peer_client::PeerClient;
@@ -18,9 +18,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
-use tonic::transport::Channel;
 use tracing::debug;
 
+use super::calls::EpochChannel;
 use super::calls::{TIMEOUT, answered, describe, timed, within};
 use super::{Hears, wire};
 use crate::host::spans::{self, Parent};
@@ -58,7 +58,7 @@ pub(super) struct Forward {
 }
 
 /// Casts what is queued over a stream that stays open: a call of its own for each vote would cost more than the vote.
-pub(super) async fn cast(mut client: PeerClient<Channel>, mut queue: mpsc::Receiver<Cast>) {
+pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<Cast>) {
     while let Some(first) = queue.recv().await {
         let (sender, receiver) = mpsc::channel(1);
         let open = client.cast_votes(ReceiverStream::new(receiver));
@@ -103,10 +103,10 @@ pub(super) async fn cast(mut client: PeerClient<Channel>, mut queue: mpsc::Recei
 
 /// Asks for the votes on what is queued, and hands in what comes.
 pub(super) async fn ask(
-    mut client: PeerClient<Channel>,
+    mut client: PeerClient<EpochChannel>,
     member: u16,
     mut queue: mpsc::Receiver<u64>,
-    hears: Arc<OnceLock<Box<dyn Hears>>>,
+    hears: Arc<arc_swap::ArcSwapOption<Box<dyn Hears>>>,
 ) {
     while let Some(first) = queue.recv().await {
         let mut sequences = BTreeSet::from([first]);
@@ -124,7 +124,7 @@ pub(super) async fn ask(
                 let votes = votes.into_iter().filter_map(|vote| wire::received(vote).ok());
                 let acknowledgements =
                     acknowledgements.iter().filter_map(|bytes| wire::acknowledgement(bytes).ok());
-                if let Some(hears) = hears.get() {
+                if let Some(hears) = hears.load_full() {
                     hears.hear_votes(member, votes.collect());
                     hears.hear_acknowledgements(member, acknowledgements.collect());
                 }
@@ -150,7 +150,7 @@ async fn gather<T>(queue: &mut mpsc::Receiver<T>, most: usize) -> Vec<T> {
     gathered
 }
 
-pub(super) async fn forward(client: PeerClient<Channel>, mut queue: mpsc::Receiver<Forward>) {
+pub(super) async fn forward(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<Forward>) {
     loop {
         let batch = gather(&mut queue, COMMANDS).await;
         if batch.is_empty() {
@@ -182,7 +182,7 @@ fn parts(batch: Vec<Forward>) -> Vec<Vec<Forward>> {
     parts
 }
 
-async fn forward_batch(mut client: PeerClient<Channel>, batch: Vec<Forward>) {
+async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<Forward>) {
     let (mut commands, mut parents, mut answers) = (Vec::new(), Vec::new(), Vec::new());
     for forward in batch {
         commands.push(forward.command);
@@ -203,7 +203,7 @@ async fn forward_batch(mut client: PeerClient<Channel>, batch: Vec<Forward>) {
     }
 }
 
-pub(super) async fn collect(client: PeerClient<Channel>, mut queue: mpsc::Receiver<Ask>) {
+pub(super) async fn collect(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<Ask>) {
     loop {
         let asks = gather(&mut queue, BATCH).await;
         if asks.is_empty() {
@@ -214,7 +214,7 @@ pub(super) async fn collect(client: PeerClient<Channel>, mut queue: mpsc::Receiv
     }
 }
 
-async fn collect_batch(client: PeerClient<Channel>, asks: Vec<Ask>) {
+async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<Ask>) {
     // Several may ask for the same share.
     let mut waiting: HashMap<Vec<u8>, Vec<Ask>> = HashMap::new();
     for ask in asks {
@@ -231,7 +231,7 @@ async fn collect_batch(client: PeerClient<Channel>, asks: Vec<Ask>) {
 
 /// Answers asks as their shares come; what is left has no answer.
 async fn collect_shares(
-    mut client: PeerClient<Channel>,
+    mut client: PeerClient<EpochChannel>,
     waiting: &mut HashMap<Vec<u8>, Vec<Ask>>,
 ) -> Result<(), Status> {
     let exchanges = waiting.keys().cloned().collect();
@@ -315,7 +315,8 @@ mod tests {
         let address = format!("http://{}", listener.local_addr().unwrap());
         let serving = Server::builder().add_service(Liar);
         let serving = tokio::spawn(serving.serve_with_incoming(TcpListenerStream::new(listener)));
-        let client = PeerClient::new(Channel::from_shared(address).unwrap().connect().await.unwrap());
+        let client = tonic::transport::Channel::from_shared(address).unwrap().connect().await.unwrap();
+        let client = PeerClient::new(crate::members::calls::for_epoch(client, 0));
 
         let (answer, forwarded) = oneshot::channel();
         let forward = forward_batch(client.clone(), vec![Forward { command: vec![], parent: None, answer }]);

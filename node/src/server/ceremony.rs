@@ -98,7 +98,7 @@ pub(super) async fn run(
     });
 
     let gate = Gate::of_proposal(&proposal);
-    let incoming = incoming(listener, &credentials, &config.limits, &gate)?;
+    let incoming = incoming(futures::stream::iter([listener]), &credentials, &config.limits, &gate)?;
     let arrivals = Arrivals::new(Admission::new(&config.limits), gate.clone(), &config.limits);
     let (_, health) = crate::telemetry::health::reporter().await;
     let router = server(&config.limits)

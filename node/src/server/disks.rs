@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::Error;
 use crate::config::Config;
-use crate::store::{self, Archive, Folder, Home, Ledger, Memory, Reserve, Store, Writer};
+use crate::store::{self, Folder, Home, Ledger, Memory, Reserve, Store, Writer};
 use crate::{consensus, space, witness};
 
 pub(super) struct Disks {
@@ -18,7 +18,7 @@ pub(super) struct Disks {
     pub(super) ledger: Ledger,
     pub(super) witness: store::Database,
     pub(super) witness_writer: store::Handle,
-    pub(super) archive: Option<Archive>,
+    pub(super) folder: Arc<Folder>,
     /// What the node takes in, by how much room there is.
     pub(super) space: space::Handle,
     /// Whether a write has failed because there was none.
@@ -30,6 +30,7 @@ impl Disks {
     pub(super) fn open(
         config: &Config,
         view: &View,
+        memory: &Memory,
         fatal: &watch::Sender<Option<String>>,
     ) -> Result<Self, Error> {
         let owner = store::Identity { node: config.name.clone(), cluster: view.cluster() };
@@ -37,7 +38,6 @@ impl Disks {
         if view.level() > Level::FIRST {
             folder.raise()?;
         }
-        let memory = Memory::default();
         let full = Arc::<AtomicBool>::default();
         let (stop, is_full) = (fatal.clone(), Arc::clone(&full));
         let on_fatal = move |error: &store::Error| {
@@ -52,16 +52,15 @@ impl Disks {
         let ledger = Ledger::open(home)?;
         let mut threads = Vec::new();
         let mut open = |store, columns| -> Result<_, Error> {
-            let database = folder.database(store, columns, &memory)?;
+            let database = folder.database(store, columns, memory)?;
             let (writer, thread) = Writer::start(database.clone(), store, on_fatal.clone())?;
             threads.push(thread);
             Ok((database, writer))
         };
-        let archive = Archive::open(&config.data, &memory)?;
         let (log, log_writer) = open(Store::Log, consensus::LogStore::COLUMNS)?;
         let (witness, witness_writer) = open(Store::Witness, witness::store::Store::COLUMNS)?;
         space.opened()?;
-        Ok(Self { log, log_writer, ledger, witness, witness_writer, archive, space, full, threads })
+        Ok(Self { log, log_writer, ledger, witness, witness_writer, folder, space, full, threads })
     }
 
     /// Writes and syncs what is queued, and ends the writers.

@@ -48,6 +48,8 @@ pub enum Error {
     Joining(#[from] epochs::joining::Error),
     #[error("what this server knows of other epochs: {0}")]
     Epochs(#[from] epochs::known::Error),
+    #[error("the history: {0}")]
+    History(#[from] crate::history::Error),
     #[error(transparent)]
     Store(#[from] store::Error),
     #[error(transparent)]

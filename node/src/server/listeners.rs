@@ -1,41 +1,49 @@
-//! Where a node listens: at its own address, and at those of its member's retired servers.
+//! Where a member listens: at its own port, and at those that version 0.1.0-2 gave to its epochs.
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use tokio::net::TcpListener;
-use tracing::warn;
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::Error;
-use crate::config::Config;
 
-pub(super) struct Listeners {
-    pub(super) own: TcpListener,
-    pub(super) former: Vec<TcpListener>,
+const BACKLOG: u32 = 1024;
+
+pub(super) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
+    let listen = || {
+        let (socket, address) = socket(address)?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)
+    };
+    listen().map_err(|source| Error::Listen { address, source })
 }
 
-impl From<TcpListener> for Listeners {
-    fn from(own: TcpListener) -> Self {
-        Self { own, former: Vec::new() }
+/// `[::]` means all addresses of both families, whatever the system's default, also where there is no IPv6.
+fn socket(address: SocketAddr) -> io::Result<(TcpSocket, SocketAddr)> {
+    if address.is_ipv4() {
+        return Ok((TcpSocket::new_v4()?, address));
     }
-}
-
-/// At the node's own address alone.
-pub(super) async fn listen(config: &Config) -> Result<TcpListener, Error> {
-    bind(config.listen).await
-}
-
-/// At all addresses. A former one that is taken is no reason for a member to stay away.
-pub(super) async fn listen_everywhere(config: &Config) -> Result<Listeners, Error> {
-    let mut listeners = Listeners::from(listen(config).await?);
-    for address in &config.former_listen {
-        match bind(*address).await {
-            Ok(listener) => listeners.former.push(listener),
-            Err(error) => warn!(%error, "clients with an old trust file will not find this server"),
+    match TcpSocket::new_v6() {
+        Ok(socket) if address.ip() == Ipv6Addr::UNSPECIFIED => {
+            rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+            Ok((socket, address))
         }
+        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
+            Ok((TcpSocket::new_v4()?, SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port())))
+        }
+        socket => Ok((socket?, address)),
     }
-    Ok(listeners)
 }
 
-async fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
-    TcpListener::bind(address).await.map_err(|source| Error::Listen { address, source })
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_unspecified_ipv6_address_accepts_ipv4() {
+        let listener = bind("[::]:0".parse().unwrap()).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.unwrap();
+    }
 }

@@ -10,7 +10,6 @@ use fairpost_proto::quorum::Quorum;
 use tonic::transport::Server;
 
 use super::Error;
-use super::listeners::Listeners;
 use crate::config::{Config, Limits};
 use crate::consensus;
 use crate::members::auth::Gate;
@@ -26,15 +25,13 @@ const RESETS: usize = 256;
 
 /// Connections with TLS. Whom the gate knows has places apart.
 pub(super) fn incoming(
-    listeners: impl Into<Listeners>,
+    listeners: impl futures::Stream<Item = tokio::net::TcpListener> + Send + 'static,
     credentials: &Credentials,
     limits: &Limits,
     gate: &Gate,
 ) -> Result<Incoming, Error> {
     let tls = server_config(credentials).map_err(|error| Error::Tls(error.to_string()))?;
     let (tls, gate) = (Arc::new(ArcSwap::new(tls)), gate.clone());
-    let Listeners { own, former } = listeners.into();
-    let listeners = futures::stream::iter(former.into_iter().chain([own]));
     Ok(Incoming::of_listeners(
         listeners,
         tls,

@@ -21,6 +21,8 @@ const LEDGER: &str = "ledger.json";
 const FORMAT: u32 = 4;
 /// The same layout, with records of a higher level, by which earlier versions would judge wrongly.
 const RAISED: u32 = 5;
+/// Level 3: later epochs lie side by side, and retired ones are in the history store only.
+const WITH_HISTORY: u32 = 6;
 
 /// Whose data folder it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,8 +73,22 @@ impl Folder {
     /// If the disk fails.
     pub fn raise(&self) -> Result<(), Error> {
         match read(&self.path)? {
-            Some(Stored { format: RAISED, .. }) => Ok(()),
+            Some(Stored { format: RAISED.., .. }) => Ok(()),
             _ => write(&self.path, &self.identity, RAISED),
+        }
+    }
+
+    /// Makes versions before 0.2.0 refuse a member's data directory, whether or not it is open.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn forbid_downgrade(path: &Path) -> Result<(), Error> {
+        match read(path)? {
+            Some(stored) if stored.format < WITH_HISTORY => {
+                write_file(path, IDENTITY, &Stored { format: WITH_HISTORY, ..stored })
+            }
+            _ => Ok(()),
         }
     }
 
@@ -212,8 +228,8 @@ fn read(folder: &Path) -> Result<Option<Stored>, Error> {
     };
     // The version comes first: a newer format may have fields that this build would call damage.
     let Versioned { format } = serde_json::from_slice(&bytes).map_err(corrupt)?;
-    if ![FORMAT, RAISED].contains(&format) {
-        return Err(Error::Format { path: folder.to_owned(), expected: RAISED, found: format });
+    if ![FORMAT, RAISED, WITH_HISTORY].contains(&format) {
+        return Err(Error::Format { path: folder.to_owned(), expected: WITH_HISTORY, found: format });
     }
     serde_json::from_slice(&bytes).map(Some).map_err(corrupt)
 }

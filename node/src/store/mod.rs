@@ -41,6 +41,7 @@ mod error;
 mod find;
 mod folder;
 mod generation;
+mod history;
 mod ledger;
 pub mod metrics;
 mod ops;
@@ -52,11 +53,12 @@ mod torn;
 mod undo;
 mod writer;
 
-pub use archive::{Archive, Archived};
+pub use archive::Archive;
 pub use database::{Column, Database, Entries, KeyValue, Memory, Order, View};
 pub use error::Error;
 pub use folder::{Folder, Identity};
 pub use generation::{Home, Ready, Staging};
+pub use history::{Append, Completeness, EpochState, History, KeptLeaf, LoggedEntry};
 pub use ledger::{Ledger, Record, Records, Step, VerifiedToken};
 pub use ops::Ops;
 #[cfg(test)]

@@ -71,6 +71,16 @@ impl Acknowledgements {
         Self(Arc::new(Inner { path, kept: Mutex::new(kept) }))
     }
 
+    /// Gives a new epoch's data directory what the one before has.
+    pub fn inherit(before: &Path, data: &Path) {
+        if !data.join(FILE).exists()
+            && let Ok(text) = std::fs::read(before.join(FILE))
+            && let Err(error) = public_file::write(&data.join(FILE), &text)
+        {
+            warn!(%error, "what operators have acknowledged is not kept: acknowledge it again");
+        }
+    }
+
     /// Keeps this one in the place of what there was of the same kind and member; or only forgets that, if its time is over.
     pub(crate) fn set(&self, new: Acknowledgement, now: Timestamp) -> std::io::Result<()> {
         let mut kept = self.0.kept.lock();

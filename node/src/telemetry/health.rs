@@ -1,6 +1,7 @@
 //! Whether this node would answer a request: a leader is known, Raft lives, the share works, the disk takes writes.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fairpost_api::v1::exchange_server;
@@ -100,6 +101,8 @@ pub struct Service {
     pub own: Own,
     pub reporter: HealthReporter,
     pub manager: Manager,
+    /// Only the current epoch speaks for the process.
+    pub is_current: Arc<AtomicBool>,
 }
 
 impl Service {
@@ -121,9 +124,11 @@ impl Service {
                 looked = looking => looked,
             };
             gauge!("fairpost_has_leader").set(if consensus.leader().is_some() { 1.0 } else { 0.0 });
-            report(&self.reporter, not_ready.is_none()).await;
+            if self.is_current.load(Ordering::Relaxed) {
+                report(&self.reporter, not_ready.is_none()).await;
+                self.manager.status(&self.words(not_ready.as_deref()));
+            }
             let next = beat::next(if not_ready.is_none() { EVERY } else { AGAIN });
-            self.manager.status(&self.words(not_ready.as_deref()));
             self.own.health.set(not_ready, checks);
             tokio::select! {
                 () = crate::host::halt::halted(&mut stop) => break,
@@ -132,7 +137,9 @@ impl Service {
                 () = sleep_until(next) => {}
             }
         }
-        report(&self.reporter, false).await;
+        if self.is_current.load(Ordering::Relaxed) {
+            report(&self.reporter, false).await;
+        }
     }
 
     /// Why the node is not ready, the reason that matters most, and all that was looked at.

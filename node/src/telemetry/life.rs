@@ -98,6 +98,12 @@ impl Running {
         };
         // One round at a time: whoever comes meanwhile waits for its end, and takes what it brought.
         let probes = self.members.lock().await.look(&self.view, Instant::now(), ask).await;
-        Report::new(&self.view, &probes, clock::now())
+        let trust = self.own.history.trust();
+        Report::of_cluster(
+            &trust.at(self.view.epoch()).unwrap_or_else(|| (*trust).clone()),
+            &probes,
+            &[],
+            clock::now(),
+        )
     }
 }

@@ -13,7 +13,6 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_proto::view::View;
 use futures::future::join_all;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 
 use super::assess::{Answer, Probe, explain};
 use crate::host::clock;
@@ -55,7 +54,10 @@ impl Members {
 }
 
 /// How a member is, in its own words; it is given so much time.
-pub(super) async fn ask(client: Option<AdminClient<Channel>>, patience: Duration) -> Result<Answer, String> {
+pub(super) async fn ask(
+    client: Option<AdminClient<crate::members::calls::EpochChannel>>,
+    patience: Duration,
+) -> Result<Answer, String> {
     let mut client = client.ok_or("there is no such member")?;
     let (asked, sent) = (clock::now(), Instant::now());
     match timeout(patience, client.get_node_status(GetNodeStatusRequest {})).await {

@@ -38,13 +38,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
-use metrics_exporter_prometheus::{BuildError, PrometheusHandle};
+use metrics_exporter_prometheus::BuildError;
 use tokio::net::TcpListener;
 
 pub use acknowledgements::Acknowledgements;
 pub use life::{Life, Running};
 pub use own::Own;
-pub use verdicts::Service as CountVerdicts;
+pub use recorder::{Exporter, Gauges};
+pub use verdicts::{Handle as Verdicts, Service as CountVerdicts};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -75,7 +76,7 @@ pub struct Handle(Arc<Shared>);
 
 struct Shared {
     options: Options,
-    metrics: PrometheusHandle,
+    metrics: Exporter,
     life: ArcSwap<Life>,
 }
 
@@ -111,7 +112,7 @@ impl Handle {
         self.0.life.store(Arc::new(life));
     }
 
-    pub fn metrics(&self) -> PrometheusHandle {
+    pub fn metrics(&self) -> Exporter {
         self.0.metrics.clone()
     }
 }

@@ -24,14 +24,22 @@ pub struct Own {
     pub started: Instant,
     pub tls: TlsFile,
     pub data: PathBuf,
-    /// The last deadline of the epoch before, as long as this node relies on that epoch's servers.
-    pub epoch_before_until: Option<Timestamp>,
+    pub history: crate::history::Handle,
+    pub succession: std::sync::Arc<crate::epochs::successor::Succession>,
     pub hand_over: HandOver,
     /// Of which alarms operators know.
     pub acknowledgements: Acknowledgements,
 }
 
 impl Own {
+    /// The last deadline of the epoch before, as long as this node does not hold what that has decided.
+    pub(super) fn epoch_before_until(&self) -> Option<Timestamp> {
+        let before = self.history.state(self.contact.view.epoch().checked_sub(1)?);
+        self.hand_over
+            .last_deadline_before()
+            .filter(|_| before.completeness != crate::store::Completeness::Complete)
+    }
+
     pub fn status(&self) -> Result<NodeStatus, witness::Error> {
         // First: whoever hears that this node has stopped takes its ledger for whole.
         let next_epoch = self.hand_over.next_epoch();
@@ -82,10 +90,12 @@ impl Own {
             level: state.level(&self.contact.view).get().into(),
             newest_level: Level::NEWEST.get().into(),
             era: raft.era,
-            epoch_before_until_millis: self.epoch_before_until.map(Timestamp::millis),
+            epoch_before_until_millis: self.epoch_before_until().map(Timestamp::millis),
             next_epoch,
             has_taken_over: self.contact.ledger.tenure().has_taken_over(),
-            ..NodeStatus::default()
+            history: Some(self.history.holdings()),
+            pending_change: self.succession.pending_change(),
+            epoch_from_millis: self.hand_over.begins().map(Timestamp::millis),
         })
     }
 }

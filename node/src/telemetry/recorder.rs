@@ -4,12 +4,18 @@
 //!
 //! # Guarantees
 //!
+//! Counters and histograms are those of the process. Gauges are those of the current epoch's engine, so none is left of
+//! a member that has gone (e2e test `one_process_and_port_serve_every_epoch`).
+//!
 //! Every `_seconds` metric is a histogram whose buckets only count up ([`BUCKETS`]), so that two looks at a node give the
 //! percentiles of the time between them (test `durations_are_counted_in_buckets`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use arc_swap::ArcSwap;
+use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
 
 use super::Error;
 
@@ -24,23 +30,92 @@ const SIZES: [f64; 10] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 51
 /// How often samples are moved into their buckets, so that they do not pile up where nobody looks.
 const UPKEEP: Duration = Duration::from_secs(5);
 
+tokio::task_local! {
+    static GAUGES: Gauges;
+}
+
+/// The gauges of one engine. Clones are the same.
+#[derive(Clone)]
+pub struct Gauges(Arc<PrometheusRecorder>);
+
+impl Default for Gauges {
+    fn default() -> Self {
+        Self(Arc::new(PrometheusBuilder::new().build_recorder()))
+    }
+}
+
+impl Gauges {
+    /// Has `work` set these gauges. Whatever runs outside such a scope sets those that are shown.
+    pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        GAUGES.scope(self.clone(), work)
+    }
+}
+
+/// All metrics of the process. Clones are the same.
+#[derive(Clone)]
+pub struct Exporter {
+    totals: Arc<PrometheusRecorder>,
+    shown: Arc<ArcSwap<PrometheusRecorder>>,
+}
+
+impl Exporter {
+    /// In Prometheus' text format.
+    pub fn render(&self) -> String {
+        self.totals.handle().render() + &self.shown.load().handle().render()
+    }
+
+    pub fn show(&self, gauges: &Gauges) {
+        self.shown.store(Arc::clone(&gauges.0));
+    }
+
+    fn gauges(&self) -> Arc<PrometheusRecorder> {
+        GAUGES.try_with(|gauges| Arc::clone(&gauges.0)).unwrap_or_else(|_| self.shown.load_full())
+    }
+}
+
+impl Recorder for Exporter {
+    fn describe_counter(&self, key: KeyName, unit: Option<Unit>, description: SharedString) {
+        self.totals.describe_counter(key, unit, description);
+    }
+
+    fn describe_gauge(&self, key: KeyName, unit: Option<Unit>, description: SharedString) {
+        self.gauges().describe_gauge(key, unit, description);
+    }
+
+    fn describe_histogram(&self, key: KeyName, unit: Option<Unit>, description: SharedString) {
+        self.totals.describe_histogram(key, unit, description);
+    }
+
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        self.totals.register_counter(key, metadata)
+    }
+
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        self.gauges().register_gauge(key, metadata)
+    }
+
+    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+        self.totals.register_histogram(key, metadata)
+    }
+}
+
 /// Starts to record. What is recorded piles up unless somebody [keeps up](keep_up) with it.
-pub(super) fn start() -> Result<PrometheusHandle, Error> {
-    let recorder = PrometheusBuilder::new()
+pub(super) fn start() -> Result<Exporter, Error> {
+    let totals = PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &BUCKETS)?
         .set_buckets_for_metric(Matcher::Suffix("_batch_size".into()), &SIZES)?
         .upkeep_timeout(UPKEEP)
         .build_recorder();
-    let handle = recorder.handle();
-    metrics::set_global_recorder(recorder).map_err(|_| Error::Recorder)?;
-    Ok(handle)
+    let exporter = Exporter { totals: Arc::new(totals), shown: Arc::new(ArcSwap::new(Gauges::default().0)) };
+    metrics::set_global_recorder(exporter.clone()).map_err(|_| Error::Recorder)?;
+    Ok(exporter)
 }
 
 /// Moves samples into their buckets, for ever.
-pub(super) async fn keep_up(handle: PrometheusHandle) {
+pub(super) async fn keep_up(exporter: Exporter) {
     loop {
         tokio::time::sleep(UPKEEP).await;
-        handle.run_upkeep();
+        exporter.totals.handle().run_upkeep();
     }
 }
 

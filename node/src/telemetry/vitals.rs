@@ -3,6 +3,7 @@
 //! What a scrape costs must not depend on how expensive a value is to find: nothing is computed when somebody asks.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fairpost_proto::chain::Anchor;
@@ -61,7 +62,7 @@ impl Service {
             let next = self.own.hand_over.next_epoch();
             let is_half = next.is_some_and(|next| !next.is_agreed);
             gauge!("fairpost_epoch_half_ended").set(f64::from(u8::from(is_half)));
-            let is_left = next.is_some_and(|next| next.is_agreed && !next.is_share_erased);
+            let is_left = self.own.history.has_share_to_erase();
             gauge!("fairpost_share_to_erase").set(f64::from(u8::from(is_left)));
             // A disk that hangs takes one thread, and no more.
             if look % DISK_EVERY == 0 && disk.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -80,8 +81,6 @@ impl Service {
     fn begin(&self) {
         let (Contact { view, witness, consensus, .. }, own) = (&self.own.contact, self.index);
         gauge!("fairpost_view_epoch").set(view.epoch() as f64);
-        let until = self.own.epoch_before_until.map_or(0, |until| until.seconds());
-        gauge!("fairpost_epoch_before_until_timestamp_seconds").set(until as f64);
         gauge!("fairpost_members").set(view.quorum().n() as f64);
         gauge!("fairpost_quorum").set(view.quorum().q() as f64);
         witness.expect(names(view).map(|(_, name)| name));
@@ -120,6 +119,9 @@ impl Service {
         contact.consensus.sample(others.map(|(index, name)| (u64::from(index), name)));
         contact.witness.sample(names(&contact.view));
         ledger::metrics::sample(&contact.ledger.state());
+        self.own.history.sample();
+        let until = self.own.epoch_before_until().map_or(0, |until| until.seconds());
+        gauge!("fairpost_epoch_before_until_timestamp_seconds").set(until as f64);
         // Another one may take its place while the node runs.
         ends("tls", tls.not_after());
         ends("anchor", next_end(contact.view.anchors(), clock::now()));
@@ -155,8 +157,9 @@ pub fn describe() {
     describe_gauge!("fairpost_build_info", "1; the label says which version runs.");
     gauge!("fairpost_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     describe_gauge!("fairpost_start_time_seconds", Unit::Seconds, "When this process began, since 1970.");
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    gauge!("fairpost_start_time_seconds").set(now.as_secs_f64());
+    static STARTED: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
+    gauge!("fairpost_start_time_seconds")
+        .set(STARTED.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
     describe_gauge!(
         "fairpost_ready",
         "1 if this node would answer a request: it knows a leader, its share works, its disk takes writes."
@@ -174,11 +177,11 @@ pub fn describe() {
     );
     describe_gauge!(
         "fairpost_epoch_before_until_timestamp_seconds",
-        "Last deadline of the epoch before this node's, in seconds since 1970; 0 if there is none, or it is retired here."
+        "Last deadline of the epoch before this node's, in seconds since 1970; 0 if there is none, or this node holds it."
     );
     describe_gauge!(
         "fairpost_share_to_erase",
-        "1 if the next epoch has its view, and this node still has its share."
+        "1 if this node still has its share of an epoch that has a successor."
     );
     describe_gauge!("fairpost_members", "Members in the view.");
     describe_gauge!("fairpost_quorum", "How many members' votes and shares a verdict takes.");

@@ -102,6 +102,10 @@ impl Handle {
         matches!(self.signing_state(), SigningState::RolledBack { .. })
     }
 
+    pub fn has_lost_store(&self) -> bool {
+        matches!(self.signing_state(), SigningState::Lost { .. })
+    }
+
     /// Why it does not, if it does not.
     pub fn closed_because(&self) -> Option<String> {
         self.signing_state().problem()
@@ -485,6 +489,10 @@ impl Handle {
         let (sequence, place, dropped) = (0, 0, None);
         let shown = |Demand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
         Ok(named.map(|demand| (shown(demand), certificate)))
+    }
+
+    pub fn all_handed(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.0.store().all_handed()?)
     }
 
     pub fn was_handed(&self, exchange: &ExchangeId) -> Result<bool, Error> {

@@ -15,6 +15,7 @@
 //! - A save that breaks off leaves what was there, and goes on from there next time ([`save`](save())).
 
 mod parts;
+pub(crate) mod records;
 mod restore;
 mod save;
 mod show;
@@ -30,8 +31,8 @@ use fairpost_proto::ids::ClusterId;
 use crate::{evidence, settings};
 
 pub use parts::{Part, parts};
+pub(crate) use restore::take_folder;
 pub use restore::{Restored, restore};
-pub(crate) use restore::{Usable, take_folder};
 pub use save::{Saved, save};
 pub use show::{listed, table};
 pub use verify::{Epoch, Report, Verified, verify};
@@ -54,6 +55,14 @@ pub enum Error {
         path: PathBuf,
         /// What is wrong with it.
         source: evidence_log::Error,
+    },
+    /// A file of verdict records is damaged.
+    #[error("{path}: {problem}")]
+    Records {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        problem: String,
     },
     /// The folder has no part.
     #[error("{path} has no backup in it: `fairpostctl backup save` makes one")]
@@ -92,8 +101,7 @@ pub enum Error {
     Invalid(String),
     /// The server is of the epoch that the backup is of.
     #[error(
-        "the backup has nothing from before epoch {epoch}, which this server is in. Within an epoch a server gets all from the others: start it with an empty data \
-         folder"
+        "the backup has nothing from before epoch {epoch}, which this server is in. A member gets its own epoch from the others"
     )]
     Nothing {
         /// The server's epoch.

@@ -1,53 +1,92 @@
-//! Giving a server what earlier epochs have decided.
+//! Putting a backup into a member's history store, from where the other members fetch it.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use fairpost_node::config::Config;
 use fairpost_node::epochs::joining::{self, Due};
-use fairpost_node::ledger::Exchange;
-use fairpost_node::store::{Archive, Archived, Folder, Identity, Memory, VerifiedToken};
-use fairpost_proto::evidence_log::{Entry, Kept, Record};
-use fairpost_proto::ids::{ExchangeId, Verdict};
-use fairpost_proto::leaf::Leaf;
+use fairpost_node::history::completeness;
+use fairpost_node::store::{Append, Completeness, Folder, History, Identity, LoggedEntry, Memory};
+use fairpost_proto::evidence_log::Record;
 use fairpost_proto::trust::Trust;
+use fairpost_proto::view::View;
 
 use super::parts::{Part, TRUST, parts};
-use super::{Error, verify};
+use super::{Error, records, verify};
 use crate::evidence::Progress;
 use crate::{lineage, settings};
 
-/// How many exchanges are written at once.
-const STEP: usize = 256;
+/// How many entries, leaves or records are written at once, about.
+const BATCH: usize = 1024;
 
 /// What was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// How many exchanges the server answers for now.
+    /// For how many exchanges of these epochs the member has a verdict now.
     pub exchanges: u64,
-    /// How many had no token yet, and stay undecided here.
+    /// How many leaves had no token when they were saved.
     pub open: u64,
     /// How many bytes were read.
     pub bytes: u64,
 }
 
-/// Has the server with this configuration answer for what earlier epochs have decided, by the backup in this folder. The server must be off.
+/// Merges the past epochs of the backup in this directory into the history of the member with this configuration. The
+/// member must be off.
 ///
 /// # Errors
 ///
-/// If the backup does not hold, has nothing from before the server's epoch, or the server's data can't be written.
+/// If the backup is not valid, has nothing from before the member's epoch, or the member's data can't be written.
 pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<Restored, Error> {
-    let oldest = lineage::running(config)?.into_iter().next().unwrap_or_else(|| config.to_owned());
-    let config = Config::load_from_outside(&oldest).map_err(settings::Error::from)?;
-    let (trust, epoch) = own_epoch(&config)?;
-    let usable = Usable::check(folder, &trust, epoch, progress)?;
-    let _folder = take_folder(&config, &trust)?;
-    usable.restore(&Archive::create(&config.data, &Memory::default())?)
+    let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
+    let (first, newest) = (load(config)?, load(&lineage::newest(config)?)?);
+    let (trust, epoch) = own_epoch(&newest)?;
+    // It may have epochs that this member has not heard of.
+    let saved = settings::read_trust(&folder.join(TRUST)).ok();
+    let saved = saved
+        .filter(|saved| saved.cluster() == trust.cluster() && saved.view().epoch() > trust.view().epoch());
+    let trust = saved.unwrap_or(trust);
+    check(folder, &trust, progress)?;
+    let past = |of: u32| trust.view_of(of).filter(|_| of < epoch);
+    let parts: Vec<_> =
+        parts(folder)?.into_iter().filter_map(|part| Some((past(part.header.epoch)?, part))).collect();
+    let files: Vec<_> =
+        records::files(folder)?.into_iter().filter_map(|(of, path)| Some((past(of)?, path))).collect();
+    if parts.is_empty() && files.is_empty() {
+        return Err(Error::Nothing { epoch });
+    }
+    let _stopped = take_folder(&newest, &trust)?;
+    let history = History::open(&first.data, &Memory::default())?;
+    let (mut restored, mut epochs) = (Restored { exchanges: 0, open: 0, bytes: 0 }, BTreeMap::new());
+    for (view, part) in &parts {
+        restored.open += put_part(&history, view, part)?;
+        restored.bytes += part.bytes;
+        epochs.insert(view.epoch(), completeness(&trust, view.epoch(), part.header.size));
+    }
+    for (view, path) in &files {
+        put_records(&history, view, path)?;
+        if records::Reader::open(path)?.header.replaces_log {
+            epochs.insert(view.epoch(), Completeness::Complete);
+        }
+    }
+    for (epoch, completeness) in epochs {
+        history.finish(epoch, completeness)?;
+        restored.exchanges += history.state(epoch).verdicts;
+    }
+    Ok(restored)
 }
 
-/// The server's data folder, which nobody else has until this is dropped.
+fn check(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<(), Error> {
+    let report = verify(folder, trust, progress)?;
+    let mut all = report.epochs.iter().flat_map(|epoch| &epoch.parts);
+    match all.find_map(|part| Some(format!("{}: {}", part.file, part.problem.as_ref()?))) {
+        None if report.valid => Ok(()),
+        problem => Err(Error::Invalid(problem.unwrap_or_else(|| "see `fairpostctl backup verify`".into()))),
+    }
+}
+
+/// The server's data directory, which nobody else has until this is dropped.
 pub(crate) fn take_folder(config: &Config, trust: &Trust) -> Result<Folder, Error> {
     let owner = config.data.ancestors().find_map(|folder| fs::metadata(folder).ok()).map(|found| found.uid());
     // What root writes there, the server could not open.
@@ -55,69 +94,6 @@ pub(crate) fn take_folder(config: &Config, trust: &Trust) -> Result<Folder, Erro
         return Err(Error::OtherUser { path: config.data.clone() });
     }
     Ok(Folder::open(&config.data, &Identity { node: config.name.clone(), cluster: trust.cluster() })?)
-}
-
-/// What a backup that holds has from before a server's epoch.
-pub(crate) struct Usable {
-    trust: Trust,
-    parts: Vec<Part>,
-}
-
-impl Usable {
-    pub(crate) fn check(
-        folder: &Path,
-        trust: &Trust,
-        epoch: u32,
-        progress: Progress<'_>,
-    ) -> Result<Self, Error> {
-        // It may have epochs that this server has not heard of.
-        let newest = settings::read_trust(&folder.join(TRUST)).ok();
-        let newest = newest.filter(|newest| {
-            newest.cluster() == trust.cluster() && newest.view().epoch() > trust.view().epoch()
-        });
-        let report = verify(folder, newest.as_ref().unwrap_or(trust), progress)?;
-        let mut all = report.epochs.iter().flat_map(|epoch| &epoch.parts);
-        if let Some(problem) = all.find_map(|part| Some(format!("{}: {}", part.file, part.problem.as_ref()?)))
-        {
-            return Err(Error::Invalid(problem));
-        }
-        let parts: Vec<Part> = parts(folder)?.into_iter().filter(|part| part.header.epoch < epoch).collect();
-        if parts.is_empty() {
-            return Err(Error::Nothing { epoch });
-        }
-        Ok(Self { trust: trust.clone(), parts })
-    }
-
-    /// How many leaves of this epoch's log it has; none if it has nothing of that epoch.
-    pub(crate) fn size(&self, epoch: u32) -> Option<u64> {
-        self.parts.iter().rfind(|part| part.header.epoch == epoch).map(|part| part.header.size)
-    }
-
-    /// The verdicts in this epoch's log of which it has no token.
-    pub(crate) fn without_token(&self, epoch: u32) -> Result<HashSet<(ExchangeId, Verdict)>, Error> {
-        let mut lacking = HashSet::new();
-        for part in self.parts.iter().filter(|part| part.header.epoch == epoch) {
-            each_leaf(part, |_, _, leaf, kept| {
-                let verdict = (leaf.exchange, leaf.verdict);
-                if kept.token.is_some() {
-                    lacking.remove(&verdict)
-                } else {
-                    lacking.insert(verdict)
-                };
-                Ok(())
-            })?;
-        }
-        Ok(lacking)
-    }
-
-    pub(crate) fn restore(&self, archive: &Archive) -> Result<Restored, Error> {
-        let mut restored = Restored { exchanges: 0, open: 0, bytes: 0 };
-        for part in &self.parts {
-            take(archive, part, &self.trust, &mut restored)?;
-            archive.cover(part.header.epoch, part.header.size)?;
-        }
-        Ok(restored)
-    }
 }
 
 /// The server's epoch, also if that has not begun yet, and the newest trust that it has.
@@ -136,53 +112,37 @@ fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
     }
 }
 
-/// Gives `take` each leaf of a part: its entry, its place there, itself, and what is kept of it.
-fn each_leaf(
-    part: &Part,
-    mut take: impl FnMut(&Entry, usize, Leaf, Kept) -> Result<(), Error>,
-) -> Result<(), Error> {
-    let (mut reader, mut entry) = (part.open()?, None);
+/// Returns how many of its leaves have no token.
+fn put_part(history: &History, view: &View, part: &Part) -> Result<u64, Error> {
+    let (mut reader, append) = (part.open()?, Append::From(&part.header.node));
+    let (mut entries, mut size, mut open) = (Vec::<LoggedEntry>::new(), 0, 0);
     while let Some(record) = reader.next().map_err(|source| part.failed(source))? {
-        match (record, &entry) {
-            (Record::Entry(next), _) => entry = Some(next),
-            (Record::Kept(kept), Some(entry)) => {
-                let place =
-                    kept.index.checked_sub(entry.first()).and_then(|place| usize::try_from(place).ok());
-                if let Some((place, leaf)) = place.and_then(|place| Some((place, *entry.leaves.get(place)?)))
-                {
-                    take(entry, place, leaf, kept)?;
-                }
+        match (record, entries.last_mut()) {
+            (Record::Entry(entry), _) => entries.push(LoggedEntry { entry, kept: Vec::new() }),
+            (Record::Kept(kept), Some(last)) => {
+                open += u64::from(kept.token.is_none());
+                last.kept.push(kept.into());
             }
             _ => {}
         }
+        size += 1;
+        if size >= BATCH && reader.position().is_whole() {
+            history.put_entries(view, append, std::mem::take(&mut entries))?;
+            size = 0;
+        }
     }
-    Ok(())
+    history.put_entries(view, append, entries)?;
+    Ok(open)
 }
 
-fn take(archive: &Archive, part: &Part, trust: &Trust, restored: &mut Restored) -> Result<(), Error> {
-    let Some(view) = trust.view_of(part.header.epoch) else { return Ok(()) };
-    let mut ready = Vec::new();
-    each_leaf(part, |entry, place, leaf, kept| {
-        let Some((token, certificate)) = kept.token.zip(entry.certificate(place, view.quorum().q())) else {
-            restored.open += 1;
-            return Ok(());
-        };
-        let exchange = Exchange {
-            leaf,
-            sequence: entry.sequence,
-            place: place as u32,
-            nro: kept.nro.unwrap_or_default(),
-            evidence: kept.evidence,
-            dropped: kept.dropped,
-        };
-        let (certificate, token) = (certificate.to_bytes(), VerifiedToken::stored(token.to_bytes()));
-        ready.push(Archived { epoch: part.header.epoch, exchange, certificate, token });
-        restored.exchanges += 1;
-        if ready.len() >= STEP {
-            archive.put(&std::mem::take(&mut ready))?;
+fn put_records(history: &History, view: &View, path: &Path) -> Result<(), Error> {
+    let mut batch = Vec::new();
+    records::read(path, |record| {
+        batch.push(record);
+        if batch.len() >= BATCH {
+            history.put_records(view, std::mem::take(&mut batch))?;
         }
         Ok(())
     })?;
-    restored.bytes += part.bytes;
-    Ok(archive.put(&ready)?)
+    Ok(history.put_records(view, batch)?)
 }

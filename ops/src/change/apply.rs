@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! 1. The servers of this epoch that stay start those of the next one, and new ones are given the change.
+//! 1. Unless members that leave are still [needed](super::guard), all servers of the next epoch are given the change.
 //! 2. The servers of the next epoch make new shares among themselves. This command keeps their log: it shows all of it to each of them, and adds what
 //!    they say, until `q + f` have shown that their shares work. Nothing secret comes by here, and who keeps the log can't choose anything.
 //! 3. The servers of the epoch that ends sign the next view, and say when it begins. `q` of their shares make its token.
@@ -28,6 +28,7 @@ use fairpost_api::v1::{
 use fairpost_node::epochs::known::Begun;
 use fairpost_node::epochs::words::{self, Word};
 use fairpost_node::keys::public_file;
+use fairpost_node::members::{EpochChannel, for_epoch};
 use fairpost_proto::ceremony::{
     Message, Misdeed, NewShares, NewSharesError, Resharing, ResharingTranscript, TranscriptError,
 };
@@ -37,16 +38,18 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::level::Level;
+use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold::{self, Share, combine};
 use fairpost_proto::trust::{self, Trust};
 use fairpost_proto::view::{Member, View};
 use futures::future::join_all;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
+use super::guard;
+use crate::cluster::{self, Cluster};
 use crate::operator::{self, Operator};
 use crate::revocation;
-use crate::status::explain;
+use crate::status::{self, explain};
 
 /// How long one server may take for its part.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -54,6 +57,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const CONNECT: Duration = Duration::from_secs(3);
 /// How long to wait before servers are asked again that had nothing to say.
 const PAUSE: Duration = Duration::from_millis(300);
+/// Servers that have just been given the change take a moment: only what lasts longer is reported.
+const QUIET: Duration = Duration::from_secs(2);
 /// How much later than the earliest possible the next epoch begins: so long the servers' words may take.
 const MARGIN: Span = Span::from_seconds(20);
 
@@ -128,6 +133,8 @@ pub struct Plan<'a> {
     pub log: &'a Path,
     /// How long to wait for servers.
     pub timeout: Duration,
+    /// Whether members may leave although too few others hold the history.
+    pub force: bool,
 }
 
 /// A cluster in its next epoch.
@@ -140,20 +147,26 @@ pub struct Applied {
 
 struct Server {
     name: String,
-    epochs: EpochsClient<Channel>,
-    admin: AdminClient<Channel>,
+    epochs: EpochsClient<EpochChannel>,
+    admin: AdminClient<EpochChannel>,
 }
 
-fn connect(members: &[Member], operator: &Operator) -> Result<Vec<Server>, Error> {
+fn connect(members: &[Member], epoch: u32, operator: &Operator) -> Result<Vec<Server>, Error> {
     let options = ChannelOptions { connect_timeout: CONNECT, ..ChannelOptions::default() };
     let server = |member: &Member| {
-        let channel = operator.channel(member, options)?;
+        let channel = for_epoch(operator.channel(member, options)?, epoch);
         let epochs = EpochsClient::new(channel.clone())
             .max_decoding_message_size(limits::CONSENSUS)
             .max_encoding_message_size(limits::CONSENSUS);
         Ok(Server { name: member.name.clone(), epochs, admin: AdminClient::new(channel) })
     };
     members.iter().map(server).collect()
+}
+
+/// The members of the newest view, which know whether this change is past.
+fn connect_newest(trust: &Trust, change: &Change, operator: &Operator) -> Result<Vec<Server>, Error> {
+    change.check(trust)?;
+    connect(trust.view().members(), trust.view().epoch(), operator)
 }
 
 fn timed<T>(message: T) -> Request<T> {
@@ -174,18 +187,26 @@ pub async fn apply(
     mut tell: impl FnMut(&str),
 ) -> Result<Applied, Error> {
     let change = plan.change.agreed(plan.trust)?;
-    if change.epoch() <= plan.trust.view().epoch() {
-        return Err(Error::Begun { epoch: change.epoch() });
+    let (lost, epoch) = (change.loss().is_some(), change.epoch());
+    if epoch <= plan.trust.view().epoch() {
+        return Err(Error::Begun { epoch });
     }
-    let lost = change.loss().is_some();
     let before = if lost { &[][..] } else { plan.trust.view().members() };
-    let (old, new) = (connect(before, operator)?, connect(change.next().members(), operator)?);
+    let (old, new) =
+        (connect(before, epoch - 1, operator)?, connect(change.next().members(), epoch, operator)?);
+    if let Some(applied) = Box::pin(applied_before(plan, &new)).await? {
+        return Ok(applied);
+    }
+    // Read now: this operator may have no rights afterwards.
+    let revocations =
+        if lost { Ok(Vec::new()) } else { Box::pin(revocation::list(plan.trust.view(), operator)).await };
     let known = Box::pin(signed(plan, &old)).await?;
     let Begun { trust, starts, from } = if let Some(request) = known {
         tell("the servers of this epoch have begun to sign the next view");
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request)).await?
     } else {
+        Box::pin(wait_for_history(plan, operator, &mut tell)).await?;
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the servers of the next epoch sign its view");
@@ -198,19 +219,80 @@ pub async fn apply(
     };
     tell(&format!("epoch {} begins at {from}", trust.view().epoch()));
     Box::pin(begin(plan, &old, &new, &trust, &starts)).await?;
-    if !lost {
-        let handed = Box::pin(revocation::hand_on(plan.trust.view(), trust.view(), operator)).await;
-        match handed {
-            Ok(left) => left.iter().for_each(|left| {
-                let certificate = left.revocation().certificate;
-                tell(&format!("revoke certificate {certificate} again: the next epoch has other operators"));
-            }),
-            Err(problem) => {
-                return Err(Error::Waiting(format!("revocations are still to be handed on: {problem}")));
-            }
+    Box::pin(carry_over(revocations.unwrap_or_default(), plan.trust.view(), trust.view(), operator, tell))
+        .await;
+    Ok(Applied { trust, from })
+}
+
+/// Names the revocations that don't count in the next epoch. The members that stay forward the others, so this
+/// command only has to where all of those may be faulty.
+async fn carry_over(
+    revocations: Vec<ApprovedRevocation>,
+    before: &View,
+    next: &View,
+    operator: &Operator,
+    mut tell: impl FnMut(&str),
+) {
+    let staying = next.members().iter().filter(|member| before.member_by_key(member.key_id()).is_some());
+    let is_forwarded = staying.count() > next.quorum().f();
+    for approved in revocations {
+        if is_forwarded && approved.agreed(next).is_ok() {
+            continue;
+        }
+        if let Err(problem) = revocation::revoke(next, operator, &approved).await {
+            tell(&format!("revoke certificate {} again: {problem}", approved.revocation().certificate));
         }
     }
-    Ok(Applied { trust, from })
+}
+
+/// The result, if the change's epoch runs already: the epoch before may have retired since.
+async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<Applied>, Error> {
+    let (change, trust) = (plan.change.change(), cluster::newest_trust(plan.trust.clone(), CONNECT).await);
+    if trust.view().epoch() < change.epoch() {
+        return Ok(None);
+    }
+    if trust.view().epoch() > change.epoch() || !change.leads_to(&trust) {
+        return Err(Error::Begun { epoch: change.epoch() });
+    }
+    let ready = statuses(new).await.into_iter().flatten().filter(|status| status.ready);
+    let mut times: Vec<_> =
+        ready.filter_map(|status| Timestamp::from_millis(status.epoch_from_millis?)).collect();
+    times.sort_unstable();
+    let from = times.get(times.len() / 2).filter(|_| times.len() >= trust.view().quorum().q());
+    Ok(from.copied().map(|from| Applied { trust, from }))
+}
+
+/// Why the members that leave are still needed, if they are.
+async fn objection(plan: &Plan<'_>, operator: &Operator) -> Option<String> {
+    let change = plan.change.change();
+    if plan.force || change.loss().is_some() || plan.trust.view().epoch() == 0 {
+        return None;
+    }
+    let cluster = Cluster { trust: plan.trust.clone(), operator: operator.clone(), patience: CONNECT };
+    match status::survey(&cluster).await {
+        Ok(report) if report.history.is_empty() => Some("no member says who holds the history".into()),
+        Ok(report) => guard::objection(plan.trust.view(), change.next(), &report),
+        Err(stranger) => Some(stranger.to_string()),
+    }
+}
+
+async fn wait_for_history(
+    plan: &Plan<'_>,
+    operator: &Operator,
+    tell: &mut impl FnMut(&str),
+) -> Result<(), Error> {
+    let (begun, mut told) = (Instant::now(), String::new());
+    while let Some(reason) = Box::pin(objection(plan, operator)).await {
+        if begun.elapsed() > plan.timeout {
+            return Err(Error::Waiting(reason));
+        }
+        if reason != told {
+            tell(&format!("waiting: {reason}"));
+            told = reason;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(())
 }
 
 /// Has the servers of the next epoch started, and make their shares. Nothing has begun by that: it can be left so.
@@ -226,8 +308,8 @@ pub async fn make_shares(
 ) -> Result<NewShares, Error> {
     let change = plan.change.agreed(plan.trust)?;
     let before = if change.loss().is_some() { &[][..] } else { plan.trust.view().members() };
-    let new = connect(change.next().members(), operator)?;
-    prepare(plan, &connect(before, operator)?, &new).await;
+    let new = connect(change.next().members(), change.epoch(), operator)?;
+    prepare(plan, &connect(before, change.epoch() - 1, operator)?, &new).await;
     tell("the servers of the next epoch make their shares");
     Box::pin(reshare(plan, key, &new, &mut tell)).await
 }
@@ -252,7 +334,7 @@ pub async fn cancel(
     change: &Change,
     operator: &Operator,
 ) -> Result<Vec<(String, Result<bool, String>)>, Error> {
-    let servers = connect(change.check(trust)?.members(), operator)?;
+    let servers = connect_newest(trust, change, operator)?;
     let told = servers.into_iter().map(|Server { name, mut epochs, .. }| async move {
         let request = CancelChangeRequest { change: change.digest().as_bytes().to_vec() };
         let said = epochs.cancel_change(timed(request)).await;
@@ -268,9 +350,10 @@ pub async fn cancel(
 /// If the change was not agreed to, or can't follow.
 pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>, bool), Error> {
     let change = plan.change.agreed(plan.trust)?;
-    change.check_now(plan.trust, Level::NEWEST.min(plan.trust.view().level()), operator::now())?;
+    let level = Level::new(cluster::level(plan.trust.view(), CONNECT).await).unwrap_or(Level::NEWEST);
+    change.check_now(plan.trust, level, operator::now())?;
     let (view, next) = (plan.trust.view(), change.next());
-    let old = connect(if change.loss().is_some() { &[] } else { view.members() }, operator)?;
+    let old = connect(if change.loss().is_some() { &[] } else { view.members() }, view.epoch(), operator)?;
     let (mut lines, mut there) = (Vec::new(), 0);
     for (server, said) in old.iter().zip(statuses(&old).await) {
         let signs = said.as_ref().is_ok_and(|status| status.share() == ShareState::Working);
@@ -285,10 +368,19 @@ pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>,
     let needed = if change.loss().is_some() { 0 } else { view.quorum().q() };
     let mut ready = there >= needed;
     lines.push(format!("{there} of them are there, and {needed} have to sign the next view"));
-    // Those that a member runs beside itself are started by the application.
+    if let Some(reason) = Box::pin(objection(plan, operator)).await {
+        lines.push(reason);
+        ready = false;
+    }
+    let moves = |next: &&Member| {
+        view.member_by_key(next.key_id()).is_some_and(|(_, now)| now.address != next.address)
+    };
+    for Member { name, address, .. } in next.members().iter().filter(moves) {
+        lines.push(format!("{name} moves to {address}; whether that can be reached was not checked"));
+    }
     let is_new = |member: &&Member| view.member_by_key(member.key_id()).is_none();
     let joining: Vec<Member> = next.members().iter().filter(is_new).cloned().collect();
-    for server in connect(&joining, operator)? {
+    for server in connect(&joining, change.epoch(), operator)? {
         let transcript = ResharingTranscript::new(plan.change.clone()).to_bytes();
         let mut client = server.epochs.clone();
         let said = client.reshare(timed(ReshareRequest { transcript })).await;
@@ -384,7 +476,7 @@ async fn reshare(
             waiting.push(format!("{}, waiting for {}", progress.step, awaited.join(", ")));
         }
         let now = waiting.join("; ");
-        if now != last {
+        if now != last && begun.elapsed() > QUIET {
             tell(&now);
             last.clone_from(&now);
         }
@@ -598,7 +690,12 @@ async fn begin(
     loop {
         join_all(old.iter().chain(new).map(tell)).await;
         let said = statuses(new).await;
-        let ready = said.iter().filter(|said| said.as_ref().is_ok_and(|status| status.ready)).count();
+        // An operator whom the change removes is refused as soon as it has begun.
+        let is_ready = |said: &&Result<NodeStatus, Status>| match said {
+            Ok(status) => status.ready,
+            Err(status) => status.code() == Code::PermissionDenied,
+        };
+        let ready = said.iter().filter(is_ready).count();
         if ready >= needed {
             return Ok(());
         }

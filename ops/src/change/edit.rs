@@ -68,6 +68,8 @@ pub async fn edit(
     until: Timestamp,
 ) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();
+    // No change may lower the level, which can have been raised since the view was signed.
+    draft.parameters.feature_level = crate::cluster::level(trust.view(), Duration::from_secs(3)).await;
     let card = |path: &PathBuf| read_card(path).map_err(proposal::Error::from);
     let place = |members: &[Member], name: &String| {
         let names = || members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");

@@ -2,6 +2,7 @@
 
 mod apply;
 mod edit;
+mod guard;
 mod summary;
 
 use std::fs;
@@ -62,7 +63,7 @@ pub enum Error {
     },
     /// A member does not say where its next server will be.
     #[error(
-        "{name} has to say where its server of the next epoch will be, and does not: {problem}. Start it, or replace it first"
+        "{name} has to give its card for the next epoch, and does not: {problem}. Start it, or replace it first"
     )]
     NoCard {
         /// The member.
@@ -95,13 +96,14 @@ pub struct Options {
     pub loss: Option<Timestamp>,
 }
 
-/// Makes a change of the cluster's newest view, which nobody has approved yet.
+/// Makes a change of the newest view of a cluster at this level, which nobody has approved yet.
 ///
 /// # Errors
 ///
 /// If a file is not what it should be, or the change may not follow.
-pub fn new(trust: &Trust, options: &Options, until: Timestamp) -> Result<ApprovedChange, Error> {
+pub fn new(trust: &Trust, level: u16, options: &Options, until: Timestamp) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();
+    draft.parameters.feature_level = level;
     let members = options.cards.iter().map(|path| read_card(path)).collect::<Result<Vec<_>, _>>();
     draft.members = members.map_err(proposal::Error::from)?;
     draft.faults = options.faults.unwrap_or_else(|| Quorum::most_faults(draft.members.len()));

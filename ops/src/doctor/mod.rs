@@ -23,8 +23,8 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
-use crate::cluster::Cluster;
-use crate::status::{Report as Status, probe_epochs};
+use crate::cluster::{Cluster, newest_trust};
+use crate::status::survey;
 use crate::{lineage, settings, table};
 
 /// The version of the JSON form.
@@ -189,12 +189,12 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
     if !subject.configs.is_empty() {
         checks.extend(machine::time_service());
     }
+    if let Some(own) = &mut own {
+        own.trust = newest_trust(own.trust.clone(), subject.patience).await;
+    }
     match subject.cluster.as_ref().or(own.as_ref()) {
-        Some(cluster) => match probe_epochs(cluster).await {
-            Ok((newest, earlier)) => {
-                let status = Status::with_earlier(&newest, &earlier, now);
-                checks.extend(cluster::look(&cluster.trust, &status, now));
-            }
+        Some(cluster) => match survey(cluster).await {
+            Ok(status) => checks.extend(cluster::look(&cluster.trust, &status, now)),
             Err(stranger) => checks.push(Check::bad(
                 Level::Failure,
                 "cluster",

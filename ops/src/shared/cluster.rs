@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use fairpost_ops::cluster::Cluster;
+use fairpost_ops::cluster::{Cluster, newest_trust};
+use fairpost_ops::settings;
+use fairpost_proto::trust::Trust;
 
-use super::Failure;
+use super::{Failure, block_on};
 
 /// How long what one member does is waited for.
-const PATIENCE: Duration = Duration::from_secs(3);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 /// How long whoever looks at a screen waits for a member that may be down.
 const GLANCE: Duration = Duration::from_millis(1200);
 
@@ -61,7 +63,14 @@ pub(crate) struct Files {
 impl Files {
     pub(crate) fn open(&self, patience: Duration) -> anyhow::Result<Cluster> {
         let files = self.or_exported();
-        Ok(Cluster::open(&files.trust()?, &files.operator()?, patience)?)
+        let cluster = Cluster::open(&files.trust()?, &files.operator()?, patience)?;
+        Ok(Cluster { trust: block_on(newest_trust(cluster.trust, patience))?, ..cluster })
+    }
+
+    /// The newest trust that the cluster of the trust file has.
+    pub(crate) fn newest_trust(&self) -> anyhow::Result<Trust> {
+        let trust = settings::read_trust(&self.or_exported().trust()?)?;
+        Ok(block_on(newest_trust(trust, PATIENCE))?)
     }
 
     /// With what the environment names where no flag does. Clap's own `env` takes a variable for a flag: one that was exported for

@@ -5,7 +5,7 @@ use std::time::Instant;
 use fairpost_api::limits;
 use fairpost_api::v1::GetNodeStatusRequest;
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_node::telemetry::assess::{Answer, Probe, Probed, Report};
+use fairpost_node::telemetry::assess::{Answer, Probe, Report};
 use fairpost_proto::view::Member;
 use tonic::transport::Channel;
 
@@ -21,31 +21,29 @@ pub async fn report(cluster: &Cluster) -> Result<Report, Stranger> {
     Ok(Report::new(cluster.view(), &probe(cluster).await?, operator::now()))
 }
 
-/// The same, with the servers of earlier epochs that have not retired.
+/// The same, with past epochs.
 ///
 /// # Errors
 ///
 /// As [`probe`].
 pub async fn survey(cluster: &Cluster) -> Result<Report, Stranger> {
-    let (newest, earlier) = probe_epochs(cluster).await?;
-    Ok(Report::with_earlier(&newest, &earlier, operator::now()))
-}
-
-/// Asks the servers of the newest epoch, and those of all before it that have not retired, the latest first.
-///
-/// # Errors
-///
-/// As [`probe`] of the newest.
-pub async fn probe_epochs(cluster: &Cluster) -> Result<(Probed, Vec<Probed>), Stranger> {
-    let newest = Probed { view: cluster.view().clone(), probes: probe(cluster).await? };
-    let needed =
-        |later: &Probed| cluster.at(later.view.epoch().checked_sub(1).filter(|_| later.may_need_before())?);
-    let mut earlier = Vec::new();
-    while let Some(before) = needed(earlier.last().unwrap_or(&newest)) {
-        earlier
-            .push(Probed { view: before.view().clone(), probes: probe(&before).await.unwrap_or_default() });
-    }
-    Ok((newest, earlier))
+    let probes = probe(cluster).await?;
+    // Version 0.1.0-2 runs the epoch before as a server of its own, and only that one knows how it is.
+    let runs_before = probes
+        .iter()
+        .flat_map(|probe| &probe.outcome)
+        .any(|Answer { status, .. }| status.history.is_none() && status.epoch_before_until_millis.is_some());
+    let before = match cluster
+        .view()
+        .epoch()
+        .checked_sub(1)
+        .filter(|_| runs_before)
+        .and_then(|epoch| cluster.at(epoch))
+    {
+        Some(before) => probe(&before).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    Ok(Report::of_cluster(&cluster.trust, &probes, &before, operator::now()))
 }
 
 /// Asks every member.

@@ -1,6 +1,8 @@
 //! A report for people.
 
-use fairpost_node::telemetry::assess::{Alarm, EarlierEpoch, Node, Report};
+use fairpost_node::telemetry::assess::{
+    Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, Fetching, Node, Report,
+};
 
 use crate::table;
 
@@ -45,32 +47,15 @@ pub fn table(report: &Report) -> String {
             report.epoch.saturating_add(1)
         ));
     }
-    for EarlierEpoch { epoch, until, quorum, is_handed_over, shares_left } in &report.earlier_epochs {
-        if *is_handed_over {
-            let shares = match (quorum, &shares_left[..]) {
-                (None, _) => "its servers don't know this operator".into(),
-                (_, []) => "all its shares are erased".into(),
-                (_, left) => format!("not known to have erased its share: {}", left.join(", ")),
-            };
-            text.push_str(&format!("earlier  epoch {epoch} has handed its open mails over; {shares}\n"));
-            continue;
-        }
-        let how = quorum.map_or_else(
-            || "its servers don't know this operator".into(),
-            |quorum| {
-                format!(
-                    "{} of {} needed, {} usable; {}",
-                    quorum.quorum,
-                    quorum.members,
-                    quorum.usable,
-                    quorum.margin_in_words()
-                )
-            },
-        );
+    if let Some(ChangeUnderWay { change, members, last_step, is_stalled }) = &report.change {
+        let state = if *is_stalled { "has stalled" } else { "is under way" };
         text.push_str(&format!(
-            "earlier  epoch {epoch} has not handed over its open mails, which last until {until}: {how}\n"
+            "change   {change} {state} at {}; last step at {last_step}\n",
+            members.join(", ")
         ));
     }
+    report.earlier_epochs.iter().for_each(|earlier| text.push_str(&hand_over(earlier)));
+    report.history.iter().for_each(|past| text.push_str(&history(past, quorum.members)));
     for Alarm { text: alarm, acknowledged_until, .. } in &report.alarm_details {
         let known = acknowledged_until.as_deref().map(|until| format!(" (acknowledged until {until})"));
         text.push_str(&format!("alarm    {alarm}{}\n", known.unwrap_or_default()));
@@ -78,6 +63,33 @@ pub fn table(report: &Report) -> String {
     text.push('\n');
     text.push_str(&table::text(std::iter::once(HEAD.map(str::to_owned)).chain(report.nodes.iter().map(row))));
     text
+}
+
+fn hand_over(EarlierEpoch { epoch, until, is_handed_over, shares_left, .. }: &EarlierEpoch) -> String {
+    let state = match (is_handed_over, &shares_left[..]) {
+        (false, _) => format!("has not handed over its open mails, which last until {until}"),
+        (true, []) => "has handed its open mails over; all its shares are erased".into(),
+        (true, left) => {
+            format!("has handed its open mails over; not known to have erased its share: {}", left.join(", "))
+        }
+    };
+    format!("earlier  epoch {epoch} {state}\n")
+}
+
+fn history(EpochHistory { epoch, holders, verdicts, fetching, .. }: &EpochHistory, members: usize) -> String {
+    let mut text = format!(
+        "history  epoch {epoch}: {} of {members} members hold it, {verdicts} verdicts",
+        holders.len()
+    );
+    for Fetching { member, verdicts, expected_verdicts, seconds_left } in fetching {
+        text.push_str(&format!("; {member} is fetching it, {verdicts} of {expected_verdicts}"));
+        match seconds_left {
+            Some(seconds @ ..120) => text.push_str(&format!(", {seconds} s left")),
+            Some(seconds) => text.push_str(&format!(", {} min left", seconds.div_ceil(60))),
+            None => {}
+        }
+    }
+    text + "\n"
 }
 
 /// The report in one line.

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use fairpost_ops::backup::{self, Restored, Saved};
 use fairpost_ops::cluster::{Cluster, latest_trust};
-use fairpost_ops::{settings, status};
+use fairpost_ops::settings;
 
 use crate::Verb;
 use crate::shared::{Bar, Failure, INVALID, Output, WhichCluster, block_on, print};
@@ -78,8 +78,7 @@ impl Verb for Backup {
                 let epochs = if let Some(epoch) = epoch {
                     vec![epoch]
                 } else {
-                    let (newest, earlier) = block_on(status::probe_epochs(&cluster))??;
-                    std::iter::once(&newest).chain(&earlier).map(|probed| probed.view.epoch()).collect()
+                    (0..=cluster.view().epoch()).rev().collect()
                 };
                 let mut done = Ok(());
                 for (place, epoch) in epochs.into_iter().enumerate() {

@@ -6,11 +6,15 @@ use std::time::Duration;
 
 use clap::Parser;
 use fairpost_ops::cert::{self, ShowError};
+use fairpost_ops::cluster::Cluster;
 use fairpost_ops::operator::Operator;
 use fairpost_ops::{operator, revocation, settings, status};
+use fairpost_proto::view::View;
 
 use crate::Verb;
-use crate::shared::{AGAIN, DEGRADED, ERROR, Failure, Files, Output, USAGE, WhichCluster, block_on, print};
+use crate::shared::{
+    AGAIN, DEGRADED, ERROR, Failure, Files, Output, PATIENCE, USAGE, WhichCluster, block_on, print,
+};
 
 /// Until when certificates last, and new ones for TLS.
 #[derive(Debug, Parser)]
@@ -130,7 +134,10 @@ impl Verb for Cert {
 /// Revokes a certificate in the newest epoch, and in the one before it, which decides until it has handed over.
 fn revoke(files: &Files, only_approve: bool, parts: &[PathBuf]) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
-    let (trust, key) = (settings::read_trust(&files.trust()?)?, files.operator()?);
+    let (trust, key) = (
+        if only_approve { settings::read_trust(&files.trust()?)? } else { files.newest_trust()? },
+        files.operator()?,
+    );
     let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
     let read = revocation::read_all(parts, trust.cluster())?;
     let mut approved = read.ok_or_else(|| Failure::usage("name a certificate"))?;
@@ -155,7 +162,15 @@ fn revoke(files: &Files, only_approve: bool, parts: &[PathBuf]) -> anyhow::Resul
         approved.revocation().certificate,
         view.epoch()
     ))?;
-    if let Some(before) = view.epoch().checked_sub(1).and_then(|before| trust.view_of(before)) {
+    let cluster = Cluster { trust: trust.clone(), operator: operator.clone(), patience: PATIENCE };
+    let earlier = block_on(status::survey(&cluster))?.map(|report| report.earlier_epochs);
+    let still_decides = |before: &&View| {
+        let epochs = earlier.as_deref().unwrap_or_default();
+        !epochs.iter().any(|epoch| epoch.epoch == before.epoch() && epoch.is_handed_over)
+    };
+    if let Some(before) =
+        view.epoch().checked_sub(1).and_then(|before| trust.view_of(before)).filter(still_decides)
+    {
         let epoch = before.epoch();
         print(&match block_on(revocation::revoke(before, &operator, &approved))? {
             Ok(()) => format!("and in epoch {epoch}\n"),

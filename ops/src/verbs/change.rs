@@ -12,11 +12,12 @@ use fairpost_ops::change::{self, ApplyError, Edit, Numbers, Options, Plan, Summa
 use fairpost_ops::operator::{self, Operator};
 use fairpost_ops::{cluster, evidence, settings};
 use fairpost_proto::armor;
+use fairpost_proto::change::ApprovedChange;
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::trust::Trust;
 
 use crate::Verb;
-use crate::shared::{AGAIN, ERROR, Failure, Files, Output, USAGE, block_on, print};
+use crate::shared::{AGAIN, ERROR, Failure, Files, Output, PATIENCE, USAGE, block_on, print};
 
 /// Other servers, other rules, or new shares for the same servers. The cluster keeps its key and its id, and all proofs stay good.
 #[derive(Debug, Parser)]
@@ -84,8 +85,8 @@ pub(crate) enum Change {
     /// Lead the cluster to its next epoch, and write the new trust file.
     #[command(after_help = "Example:\n  \
         fairpostctl change apply --cluster cluster.trust --operator ada.key cluster.change\n\n\
-        New servers must run, and as many of this epoch as decide. The old epoch serves on \
-        meanwhile, and afterwards for what was sent before. Until it is done it can be run again, and goes on where it was. Exit codes: 0 done, 1 it can't be \
+        New members must run, and a quorum of the present ones. The cluster serves on meanwhile. It waits while the \
+        members that leave are needed for the history. Until it is done it can be run again, and goes on where it was. Exit codes: 0 done, 1 it can't be \
         applied, 64 wrong usage, 75 it waits for somebody.")]
     Apply {
         #[command(flatten)]
@@ -96,6 +97,9 @@ pub(crate) enum Change {
         /// Only say which servers are there for it, and who is missing. Nothing is changed.
         #[arg(long)]
         dry_run: bool,
+        /// Also remove members while too few others hold the history: what only they hold may be lost.
+        #[arg(long)]
+        force: bool,
         /// How long to wait for servers, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
@@ -141,13 +145,13 @@ pub(crate) struct Proposing {
 
 /// What is to be said of them all.
 pub(crate) const PROPOSES: &str = "The change goes to standard output; nothing happens yet. Operators approve it with `fairpostctl change approve`, and `fairpostctl \
-change apply` carries it out while the cluster serves on. Members that stay start their next servers themselves.";
+change apply` carries it out while the cluster serves on.";
 
 impl Proposing {
     /// Writes the change that differs so.
     pub(crate) fn propose(&self, edit: &Edit) -> anyhow::Result<ExitCode> {
         let files = self.files.or_exported();
-        let (trust, operator) = (settings::read_trust(&files.trust()?)?, Operator::open(&files.operator()?)?);
+        let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
         let until = operator::now().plus(Span::from_seconds(self.days * 86_400));
         let numbers = Numbers { faults: self.faults, agreeing: self.agreeing };
         let made = block_on(Box::pin(change::edit(&trust, &operator, edit, numbers, until)))?;
@@ -169,7 +173,6 @@ fn failure(error: change::Error) -> anyhow::Error {
 
 impl Verb for Change {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let trust = |files: &Files| anyhow::Ok(settings::read_trust(&files.or_exported().trust()?)?);
         print(&match self {
             Self::New { files, cards, faults, operators, agreeing, anchors, loss, days } => {
                 let until = operator::now().plus(Span::from_seconds(days * 86_400));
@@ -180,32 +183,46 @@ impl Verb for Change {
                     .into());
                 }
                 let options = Options { cards, faults, operators, agreeing, anchors, loss };
-                let made = change::new(&trust(&files)?, &options, until).map_err(failure)?;
+                let trust = files.newest_trust()?;
+                let level = block_on(cluster::level(trust.view(), PATIENCE))?;
+                let made = change::new(&trust, level, &options, until).map_err(failure)?;
                 change::text(&made)
             }
             Self::Show { files, output, file } => {
-                let summary = Summary::new(&change::read(&file)?, &trust(&files)?)?;
+                let change = change::read(&file)?;
+                let summary = Summary::new(&change, &trust_for(&files, &change)?)?;
                 output.show(&summary, Summary::table)?;
                 return Ok(ExitCode::SUCCESS);
             }
             Self::Approve { files, file } => {
                 let key = operator::read_key(&files.or_exported().operator()?)?;
-                let trust = trust(&files)?;
+                let trust = trust_for(&files, &change::read(&file)?)?;
                 Summary::new(&change::approve(&file, &trust, &key)?, &trust)?.table()
             }
             Self::Merge { copies } => change::text(&change::merge(&copies)?),
             Self::Fetch { files } => fetch(&files.or_exported().trust()?)?,
             Self::Cancel { files, file } => return cancel(&files, &file),
-            Self::Apply { files, out, dry_run, timeout, file } => {
+            Self::Apply { files, out, dry_run, force, timeout, file } => {
                 let timeout = Duration::from_secs(timeout);
                 if dry_run {
-                    return look(&files, timeout, &file);
+                    return look(&files, timeout, force, &file);
                 }
-                apply(&files, out, timeout, &file)?
+                apply(&files, out, timeout, force, &file)?
             }
         })?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// The trust file's, or what the cluster has beyond it up to the view that this change ends. Approving a change needs
+/// no network where the file is recent enough.
+fn trust_for(files: &Files, change: &ApprovedChange) -> anyhow::Result<Trust> {
+    let (trust, ends) = (settings::read_trust(&files.or_exported().trust()?)?, change.change().epoch() - 1);
+    if ends <= trust.view().epoch() {
+        return Ok(trust);
+    }
+    let newest = files.newest_trust()?;
+    Ok(newest.at(ends).unwrap_or(newest))
 }
 
 /// Puts the newest trust file into the place of this one.
@@ -227,7 +244,7 @@ fn write_trust(path: &Path, trust: &Trust) -> anyhow::Result<()> {
 
 fn cancel(files: &Files, file: &Path) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
-    let (trust, operator) = (settings::read_trust(&files.trust()?)?, Operator::open(&files.operator()?)?);
+    let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
     let change = change::read(file)?;
     let said = block_on(Box::pin(change::cancel(&trust, change.change(), &operator)))??;
     let (quorum, mut done, mut signed) = (trust.view().quorum(), 0, false);
@@ -249,11 +266,11 @@ fn cancel(files: &Files, file: &Path) -> anyhow::Result<ExitCode> {
 }
 
 /// Says who is there for a change.
-fn look(files: &Files, timeout: Duration, file: &Path) -> anyhow::Result<ExitCode> {
+fn look(files: &Files, timeout: Duration, force: bool, file: &Path) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
-    let (trust, operator) = (settings::read_trust(&files.trust()?)?, Operator::open(&files.operator()?)?);
+    let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
     let (change, log) = (change::read(file)?, file.with_extension("resharing"));
-    let plan = Plan { trust: &trust, change: &change, log: &log, timeout };
+    let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
     let (lines, is_ready) = block_on(Box::pin(change::check(&plan, &operator)))??;
     print(
         &(lines.join("\n") + if is_ready { "\nit can be applied\n" } else { "\nit would have to wait\n" }),
@@ -261,13 +278,19 @@ fn look(files: &Files, timeout: Duration, file: &Path) -> anyhow::Result<ExitCod
     Ok(if is_ready { ExitCode::SUCCESS } else { AGAIN.into() })
 }
 
-fn apply(files: &Files, out: Option<PathBuf>, timeout: Duration, file: &Path) -> anyhow::Result<String> {
+fn apply(
+    files: &Files,
+    out: Option<PathBuf>,
+    timeout: Duration,
+    force: bool,
+    file: &Path,
+) -> anyhow::Result<String> {
     let files = files.or_exported();
     let out = out.map_or_else(|| files.trust(), Ok)?;
-    let (trust, key) = (settings::read_trust(&files.trust()?)?, files.operator()?);
-    let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
     let (change, log) = (change::read(file)?, file.with_extension("resharing"));
-    let plan = Plan { trust: &trust, change: &change, log: &log, timeout };
+    let (trust, key) = (trust_for(&files, &change)?, files.operator()?);
+    let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
+    let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
     let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let applied = block_on(Box::pin(change::apply(&plan, &operator, &key, tell)))?;
     let applied = applied.map_err(|error| match error {
@@ -279,14 +302,14 @@ fn apply(files: &Files, out: Option<PathBuf>, timeout: Duration, file: &Path) ->
     let (next, before) = (view.epoch(), trust.view().epoch());
     if change.change().loss().is_some() {
         return Ok(format!(
-            "What is sealed from {from} on is decided by the servers of epoch {next}. No server of epoch {before} may run again: `fairpostctl backup restore` has \
-             the new ones answer for what was decided.\nThe new trust file is {}; the old one stays good.\n",
+            "What is sealed from {from} on is decided by the servers of epoch {next}. No server of epoch {before} may run again: `fairpostctl backup restore` on \
+             one member brings back what was decided.\nThe new trust file is {}; the old one stays good.\n",
             out.display()
         ));
     }
     Ok(format!(
-        "What is sealed from {from} on is decided by the servers of epoch {next}. Keep those of epoch {before} running: they then hand over their open mails \
-         and erase their shares, as `fairpostctl status` shows. Afterwards `fairpostctl node retire` ends them.\nThe new trust file is {}; the old one stays good.\n",
+        "What is sealed from {from} on is decided by the servers of epoch {next}. Members that have left can be switched off \
+         once `fairpostctl health` says fine.\nThe new trust file is {}; the old one stays good.\n",
         out.display()
     ))
 }

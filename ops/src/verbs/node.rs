@@ -9,10 +9,10 @@ use anyhow::anyhow;
 use clap::Parser;
 use fairpost_ops::node::{self, Joins, Options};
 use fairpost_ops::operator;
-use fairpost_ops::retire::{self, Plan, Retired};
+use fairpost_ops::retire::{self, Plan};
 
 use crate::Verb;
-use crate::shared::{AGAIN, Bar, ERROR, Failure, block_on, print, whole};
+use crate::shared::{AGAIN, Bar, ERROR, Failure, print, whole};
 use crate::verbs::backup::answers_for;
 
 /// One server: its beginning and its end.
@@ -57,12 +57,11 @@ pub(crate) enum Node {
         #[arg(long, value_name = "FILE", requires = "copy", group = "copy_key")]
         key_part: Vec<PathBuf>,
     },
-    /// End an epoch on this machine: the next server takes over what it decided, and the old one runs no more.
+    /// Not needed: epochs retire by themselves. With --force, give up an epoch that has no quorum for its hand-over.
     #[command(after_help = "Example:\n  \
-        fairpostctl node retire --config /etc/fairpost/n1/fairpostd.toml --epoch 0 /backup/post\n\n\
-        Every member of that epoch or the next runs it, one at a time, as the server's user and while the server is off. The backup is verified, and has to have \
-        all that the old server has. It can be run again, also with a newer backup.\n\n\
-        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch has not handed over its open mails.")]
+        fairpostctl node retire --config /etc/fairpost/n1/fairpostd.toml --epoch 0 --force\n\n\
+        For --force every current member runs it, as the server's user and while the server is off.\n\n\
+        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch has not handed over, or is not archived yet.")]
     Retire {
         /// The configuration that the member's unit runs.
         #[arg(long, value_name = "FILE")]
@@ -71,12 +70,12 @@ pub(crate) enum Node {
         #[arg(long, value_name = "NUMBER")]
         epoch: u32,
         /// Also if it has not handed over its open mails: those may never get a verdict.
-        #[arg(long)]
+        #[arg(long, visible_alias = "force")]
         even_so: bool,
         /// Only say whether it can be done. Nothing is changed.
         #[arg(long)]
         dry_run: bool,
-        /// The folder of `fairpostctl backup save`. A member that has left needs none.
+        /// A directory of `fairpostctl backup save`. It is restored if the member has not archived the epoch yet.
         backup: Option<PathBuf>,
     },
 }
@@ -108,7 +107,7 @@ impl Verb for Node {
                 init(&Options { folder, name, address, listen, state }, joins.as_ref())?;
             }
             Self::Retire { config, epoch, even_so, dry_run, backup } => {
-                retire(&Plan { config: &config, epoch, backup: backup.as_deref(), even_so, dry_run })?;
+                retire(&Plan { config: &config, epoch, backup: backup.as_deref(), force: even_so, dry_run })?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -130,25 +129,18 @@ fn init(options: &Options, joins: Option<&Joins>) -> anyhow::Result<()> {
 fn retire(plan: &Plan<'_>) -> anyhow::Result<()> {
     let bar = Bar::default();
     let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
-    let retired = block_on(Box::pin(retire::retire(plan, operator::now(), &draw)))?;
+    let retired = retire::retire(plan, operator::now(), &draw);
     bar.clear();
-    let Retired { restored, destroyed, credential } = retired.map_err(|error| {
-        Failure::new(if matches!(error, retire::Error::TooEarly(_)) { AGAIN } else { ERROR }, error)
+    let restored = retired.map_err(|error| {
+        let waits = matches!(error, retire::Error::TooEarly(_) | retire::Error::NotArchived(_));
+        Failure::new(if waits { AGAIN } else { ERROR }, error)
     })?;
-    let epoch = plan.epoch;
-    if plan.dry_run {
-        return Ok(print(&format!("epoch {epoch} can retire here\n"))?);
-    }
-    let lines = [
-        restored.as_ref().map(answers_for),
-        destroyed.map(|share| format!("{} is destroyed: destroy its copies as well\n", share.display())),
-        credential.map(|share| {
-            format!(
-                "{} is a credential: take it out of the unit, and destroy it and its copies\n",
-                share.display()
-            )
-        }),
-        Some(format!("epoch {epoch} has retired here\n")),
-    ];
-    Ok(print(&lines.into_iter().flatten().collect::<String>())?)
+    let (epoch, restored) = (plan.epoch, restored.as_ref().map(answers_for).unwrap_or_default());
+    Ok(print(&match (plan.dry_run, plan.force) {
+        (true, _) => format!("epoch {epoch} can retire here\n"),
+        (false, true) => {
+            format!("{restored}epoch {epoch} has retired here: nobody waits for its hand-over\n")
+        }
+        (false, false) => format!("{restored}epoch {epoch} retires by itself: nothing is left to do here\n"),
+    })?)
 }

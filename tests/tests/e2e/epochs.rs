@@ -357,7 +357,8 @@ fn new_shares(cluster: &Cluster, change: &ApprovedChange) -> impl Future<Output 
     let (trust, change, log) =
         (cluster.trust.clone(), change.clone(), cluster.path().join("cluster.resharing"));
     Box::pin(async move {
-        let plan = Plan { trust: &trust, change: &change, log: &log, timeout: Duration::from_secs(150) };
+        let timeout = Duration::from_secs(150);
+        let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force: false };
         Box::pin(change::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
     })
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairpost_api::tls::Place;
 use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
-use fairpost_proto::evidence_log::{Ballot, Entry, Header, Unparsed, frame};
+use fairpost_proto::evidence_log::{Header, frame};
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::merkle::Frontier;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -14,12 +14,13 @@ use tonic::Status;
 
 use super::{Source, replaced};
 use crate::api::error::{self, internal};
+use crate::history::{entry_of, kept_of};
 use crate::host::halt::halted;
 use crate::ledger::Block;
 use crate::witness::tally::Tally;
 
 /// How many bytes are read and sent together, about: at most a record more.
-const PIECE: usize = 256 * 1024;
+pub(in crate::api) const PIECE: usize = 256 * 1024;
 
 pub(super) struct Export {
     source: Source,
@@ -32,33 +33,43 @@ pub(super) struct Export {
     entry: Option<(Arc<Tally>, usize)>,
 }
 
+/// A log that is read piece by piece.
+pub(in crate::api) trait Pieces: Send + 'static {
+    /// The next piece; empty at the end.
+    fn piece(&mut self) -> Result<Vec<u8>, Status>;
+}
+
+/// The first and the last entry that are asked for, of a log that ends with `last` and has these sizes.
+pub(super) fn span(
+    asked: &ExportEvidenceRequest,
+    last: u64,
+    size_at: &dyn Fn(u64) -> Result<u64, Status>,
+) -> Result<(u64, u64), Status> {
+    let until = if asked.until_sequence == 0 { last } else { asked.until_sequence };
+    let beyond = |what: &str, found: u64| {
+        let message = format!("{what} {found} is not there yet: this node's last entry is {last}");
+        Err(error::bad_field("sequence", "out_of_range", message))
+    };
+    if until > last {
+        return beyond("entry", until);
+    }
+    let mut next = asked.after_sequence.saturating_add(1);
+    // From leaf 0 on means with the entries before it that decided nothing.
+    if asked.after_sequence == 0 && asked.from_index > 0 {
+        if asked.from_index > size_at(last)? {
+            return beyond("leaf", asked.from_index);
+        }
+        let mut end = last.saturating_add(1);
+        while next < end {
+            let middle = next.midpoint(end);
+            if size_at(middle)? > asked.from_index { end = middle } else { next = middle + 1 }
+        }
+    }
+    if next > until.saturating_add(1) { beyond("entry", next) } else { Ok((next, until)) }
+}
+
 impl Export {
     pub(super) fn begin(source: Source, asked: &ExportEvidenceRequest) -> Result<Self, Status> {
-        let last = source.ledger.state().sequence;
-        let until = if asked.until_sequence == 0 { last } else { asked.until_sequence };
-        let beyond = |what: &str, found: u64| {
-            let message = format!("{what} {found} is not there yet: this node's last entry is {last}");
-            Err(error::bad_field("sequence", "out_of_range", message))
-        };
-        if until > last {
-            return beyond("entry", until);
-        }
-        let next = if asked.after_sequence > 0 {
-            asked.after_sequence.saturating_add(1)
-        } else {
-            let size = source.ledger.state().log.size();
-            if asked.from_index > size {
-                return beyond("leaf", asked.from_index);
-            }
-            match asked.from_index {
-                // With entries before it that decided nothing.
-                0 => 1,
-                from => source.ledger.first_entry(|block| block.log_size > from).map_err(internal)?,
-            }
-        };
-        if next > until.saturating_add(1) {
-            return beyond("entry", next);
-        }
         let size_at = |sequence: u64| match sequence {
             0 => Ok(0),
             sequence => {
@@ -66,6 +77,7 @@ impl Export {
                 block.map(|block| block.log_size).ok_or_else(replaced)
             }
         };
+        let (next, until) = span(asked, source.ledger.state().sequence, &size_at)?;
         let before = next.saturating_sub(1);
         let log = Frontier::at(&source.ledger, size_at(before)?).map_err(|_| replaced())?;
         let header = Header {
@@ -80,8 +92,9 @@ impl Export {
         };
         Ok(Self { source, header: Some(header), next, until, entry: None })
     }
+}
 
-    /// The next piece; empty at the end.
+impl Pieces for Export {
     fn piece(&mut self) -> Result<Vec<u8>, Status> {
         let mut records = Vec::new();
         if let Some(header) = self.header.take() {
@@ -98,7 +111,7 @@ impl Export {
                     let block =
                         self.source.ledger.block(self.next).map_err(internal)?.ok_or_else(replaced)?;
                     let tally = self.source.witness.tally(&block).map_err(internal)?;
-                    records.extend(frame(&entry(&tally).to_bytes()));
+                    records.extend(frame(&entry_of(&tally).to_bytes()));
                     self.next = self.next.saturating_add(1);
                     self.go_on(Arc::new(tally), 0);
                 }
@@ -106,7 +119,9 @@ impl Export {
         }
         Ok(records)
     }
+}
 
+impl Export {
     fn go_on(&mut self, tally: Arc<Tally>, place: usize) {
         if place < tally.block().leaves.len() {
             self.entry = Some((tally, place));
@@ -115,39 +130,15 @@ impl Export {
 
     /// What is kept of the leaf at `place`.
     fn kept(&self, tally: &Tally, place: usize) -> Result<Vec<u8>, Status> {
-        let ledger = &self.source.ledger;
         let Block { log_size, leaves, .. } = tally.block();
-        let leaf = leaves.get(place).ok_or_else(replaced)?;
-        let exchange =
-            ledger.exchange_in(&leaf.exchange, leaf.round).map_err(internal)?.ok_or_else(replaced)?;
-        let token = ledger.token(&leaf.exchange, leaf.verdict).map_err(internal)?;
-        let token = token.map(|token| token.to_bytes());
-        let acknowledgements: Vec<_> = tally.acknowledgements(place).cloned().collect();
-        let kept = Unparsed {
-            index: log_size.saturating_sub(leaves.len() as u64).saturating_add(place as u64),
-            nro: exchange.dropped.is_none().then_some(exchange.nro.as_slice()),
-            evidence: exchange.evidence.as_deref(),
-            dropped: exchange.dropped,
-            token: token.as_ref().map(|token| token.as_slice()),
-            acknowledgements: &acknowledgements,
-        };
-        Ok(kept.to_bytes())
+        let kept = kept_of(&self.source.ledger, tally, place).map_err(internal)?.ok_or_else(replaced)?;
+        Ok(kept.to_bytes(log_size.saturating_sub(leaves.len() as u64).saturating_add(place as u64)))
     }
 }
 
-fn entry(tally: &Tally) -> Entry {
-    let Block { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
-    let votes = tally
-        .votes()
-        .map(|counted| Ballot { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() });
-    let mut votes: Vec<Ballot> = votes.collect();
-    votes.sort_by_key(|ballot| *ballot.vote.signer());
-    Entry { sequence, time, log_size, log_root, leaves, votes }
-}
-
 /// The pieces of an export, each read when it is asked for; its place is free at the end.
-pub(super) fn stream(
-    export: Export,
+pub(in crate::api) fn stream(
+    export: impl Pieces,
     place: Place<KeyId>,
     stop: watch::Receiver<bool>,
 ) -> BoxStream<'static, Result<ExportEvidenceResponse, Status>> {

@@ -9,8 +9,9 @@
 //!   takes it, and only so many of each operator are under way at once ([`Places`]). All of it is read on threads for long
 //!   work.
 
-mod export;
+pub(super) mod export;
 mod list;
+pub(super) mod past;
 mod show;
 
 use std::sync::Arc;
@@ -32,7 +33,9 @@ use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
 use super::auth::Gate;
+use super::engines::{Engines, named_epoch};
 use super::error::{self, Answer};
+use crate::history;
 use crate::host::turns::off_thread;
 use crate::members::wire;
 use crate::store::Ledger;
@@ -58,16 +61,22 @@ pub struct Source {
 
 pub struct AuditService {
     gate: Gate,
-    source: Source,
+    engines: Engines,
+    history: history::Handle,
     calls: Arc<Places<KeyId>>,
     exports: Arc<Places<KeyId>>,
     halted: watch::Receiver<bool>,
 }
 
 impl AuditService {
-    pub fn new(gate: Gate, source: Source, halted: watch::Receiver<bool>) -> Self {
+    pub fn new(
+        gate: Gate,
+        engines: Engines,
+        history: history::Handle,
+        halted: watch::Receiver<bool>,
+    ) -> Self {
         let (calls, exports) = (Places::new(CALLS.0, CALLS.1), Places::new(EXPORTS.0, EXPORTS.1));
-        Self { gate, source, calls, exports, halted }
+        Self { gate, engines, history, calls, exports, halted }
     }
 
     fn enter<T>(
@@ -90,15 +99,15 @@ impl Audit for AuditService {
         if addresses {
             info!(%operator, %exchange, "an operator looks at the addresses of an exchange");
         }
-        let source = self.source.clone();
-        let reading = off_thread(place, move || show::details(&source, &exchange, addresses));
+        let (engines, history) = (self.engines.clone(), self.history.clone());
+        let reading = off_thread(place, move || search(&engines, &history, &exchange, addresses));
         reading.await.map_err(error::internal)?.map(Response::new)
     }
 
     async fn list_exchanges(&self, request: Request<ListExchangesRequest>) -> Answer<ListExchangesResponse> {
         let (_, place) = self.enter(&request, &self.calls)?;
+        let source = self.engines.of(&request)?.audit.clone();
         let asked = list::Asked::parse(&request.into_inner())?;
-        let source = self.source.clone();
         let reading = off_thread(place, move || list::page(&source, &asked));
         reading.await.map_err(error::internal)?.map(Response::new)
     }
@@ -110,17 +119,50 @@ impl Audit for AuditService {
         request: Request<ExportEvidenceRequest>,
     ) -> Answer<Self::ExportEvidenceStream> {
         let (operator, place) = self.enter(&request, &self.exports)?;
-        let asked = request.into_inner();
-        info!(%operator, from = asked.from_index, after = asked.after_sequence, "an operator exports the evidence log");
-        let source = self.source.clone();
+        let (epoch, asked) = (named_epoch(request.metadata().as_ref())?, *request.get_ref());
+        info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator exports the evidence log");
+        let is_past = |epoch: &u32| {
+            past::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
+        };
+        if let Some(epoch) = epoch.filter(is_past) {
+            let history = self.history.clone();
+            let export = spawn_blocking(move || past::PastExport::begin(history, epoch, &asked)).await;
+            return Ok(Response::new(export::stream(
+                export.map_err(error::internal)??,
+                place,
+                self.halted.clone(),
+            )));
+        }
+        let engine = self.engines.of(&request)?;
+        let (source, halted) = (engine.audit.clone(), engine.member.halted.clone());
         // Under load thousands of tokens wait, and a backup should have them. What can't be kept now is in the next one.
         if let Ok(Err(problem)) = timeout(CHECKING, source.copies.check_all()).await {
             warn!(%problem, "tokens of other members are not kept before an export");
         }
         let begin = spawn_blocking(move || export::Export::begin(source, &asked));
         let export = begin.await.map_err(error::internal)??;
-        Ok(Response::new(export::stream(export, place, self.halted.clone())))
+        Ok(Response::new(export::stream(export, place, halted)))
     }
+}
+
+/// The exchange as the epoch has it in which it has come furthest.
+fn search(
+    engines: &Engines,
+    history: &history::Handle,
+    exchange: &fairpost_proto::ids::ExchangeId,
+    addresses: bool,
+) -> Result<ExchangeDetails, Status> {
+    let running = engines.all();
+    let mut found = Vec::new();
+    found.extend(past::details(history, exchange, addresses)?);
+    // An engine also knows of rounds without a verdict, so it wins a tie.
+    for engine in running.iter().rev() {
+        found.push(show::details(&engine.audit, exchange, addresses)?);
+    }
+    let mut details = found.into_iter().max_by_key(|details| details.stage).unwrap_or_default();
+    details.missing_epochs = history.missing_epochs(history.trust().view().epoch());
+    details.missing_epochs.retain(|epoch| running.iter().all(|engine| engine.epoch() != *epoch));
+    Ok(details)
 }
 
 /// The ledger is not the one any more that an answer began with.

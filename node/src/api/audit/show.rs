@@ -25,7 +25,8 @@ pub(super) fn details(source: &Source, id: &ExchangeId, addresses: bool) -> Resu
         let (round, ripe) = round(source, &exchange)?;
         stage = if ripe { ExchangeStage::Certified } else { ExchangeStage::Recorded };
         details.rounds.push(round);
-        describe(&mut details, &exchange, addresses);
+        details.epoch = Some(source.view.epoch());
+        describe(&mut details, &exchange.nro, exchange.evidence.as_deref(), exchange.dropped, addresses);
     }
     if let Some((verdict, _)) = source.witness.token(id).map_err(internal)? {
         stage = ExchangeStage::Decided;
@@ -36,12 +37,17 @@ pub(super) fn details(source: &Source, id: &ExchangeId, addresses: bool) -> Resu
 }
 
 /// What the signed statements say, as long as they are here.
-fn describe(details: &mut ExchangeDetails, exchange: &Exchange, addresses: bool) {
-    let evidence = exchange.evidence.as_ref().map_or(0, Vec::len);
-    details.kept_bytes = exchange.nro.len().saturating_add(evidence) as u64;
-    details.dropped_millis = exchange.dropped.map_or(0, Timestamp::millis);
+pub(super) fn describe(
+    details: &mut ExchangeDetails,
+    nro: &[u8],
+    evidence: Option<&[u8]>,
+    dropped: Option<Timestamp>,
+    addresses: bool,
+) {
+    details.kept_bytes = nro.len().saturating_add(evidence.map_or(0, <[u8]>::len)) as u64;
+    details.dropped_millis = dropped.map_or(0, Timestamp::millis);
     // It was checked before it was stored; a disk that has spoiled it is found by an audit.
-    let Ok(nro) = Signed::<Nro>::parse(&exchange.nro) else { return };
+    let Ok(nro) = Signed::<Nro>::parse(nro) else { return };
     let terms = &nro.payload().terms;
     details.protocol = terms.protocol.to_string();
     details.created_millis = terms.created.millis();

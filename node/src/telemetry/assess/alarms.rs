@@ -41,7 +41,6 @@ pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now:
     alarms.extend(epochs(view, answers).map(of(Kind::Epoch)));
     alarms.extend(half_ended(answers).map(of(Kind::Epoch)));
     alarms.extend(unerased(answers, now).map(of(Kind::Epoch)));
-    alarms.extend(unretired(view, answers, now).map(of(Kind::Epoch)));
     alarms.extend(leaders(answers).map(whole(Kind::Leaders)));
     alarms.extend(clocks(view, answers).map(whole(Kind::Clock)));
     alarms.extend(behind(view, answers).map(of(Kind::Behind)));
@@ -122,32 +121,27 @@ fn half_ended<'a>(answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a s
     })
 }
 
-/// Who still has its share long after the end of its epoch: each one that is left is a part of the key.
+/// Who still has its share of the epoch before long after that has ended: each one that is left is a part of the key.
 fn unerased<'a>(answers: &[(&'a str, &Answer)], now: Timestamp) -> impl Iterator<Item = (&'a str, String)> {
-    answers.iter().filter_map(move |(name, answer)| {
-        let next = answer.status.next_epoch.filter(|next| next.is_agreed && !next.is_share_erased)?;
-        let from = Timestamp::from_millis(next.from_millis)?;
-        let text = format!("{name} has not erased its share, and its epoch has ended at {from}");
+    answers.iter().filter_map(move |(name, Answer { status, .. })| {
+        let own = status
+            .next_epoch
+            .filter(|next| next.is_agreed && !next.is_share_erased)
+            .map(|next| next.from_millis);
+        let before =
+            status.epoch_from_millis.filter(|_| status.history.as_ref().is_some_and(has_engine_before));
+        let from = Timestamp::from_millis(own.or(before)?)?;
+        let text = format!("{name} has not erased its share of the epoch that ended at {from}");
         (from.plus(ERASED_WITHIN) <= now).then_some((*name, text))
     })
 }
 
+fn has_engine_before(history: &fairpost_api::v1::Holdings) -> bool {
+    history.epochs.iter().any(|past| past.state() == fairpost_api::v1::HoldingState::HandingOver)
+}
+
 /// How long the hand-over to the next epoch may take.
 const ERASED_WITHIN: fairpost_proto::ids::Span = fairpost_proto::ids::Span::from_seconds(900);
-
-/// Who still relies on the servers of the epoch before, whose last deadline is over.
-fn unretired<'a>(
-    view: &View,
-    answers: &[(&'a str, &Answer)],
-    now: Timestamp,
-) -> impl Iterator<Item = (&'a str, String)> {
-    let before = view.epoch().saturating_sub(1);
-    answers.iter().filter_map(move |(name, answer)| {
-        let until = Timestamp::from_millis(answer.status.epoch_before_until_millis?)?;
-        let text = format!("{name} has not retired epoch {before}, whose last deadline was {until}: `fairpostctl node retire`");
-        (until <= now).then_some((*name, text))
-    })
-}
 
 fn leaders(answers: &[(&str, &Answer)]) -> impl Iterator<Item = String> {
     let mut terms: BTreeMap<u64, Vec<&str>> = BTreeMap::new();

@@ -22,7 +22,8 @@
 mod acknowledged;
 mod alarms;
 mod answer;
-mod earlier;
+mod change;
+mod history;
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,8 @@ pub use acknowledged::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{Kind, ailment, authority};
 pub(super) use answer::clean;
 pub use answer::{Answer, Probe, explain};
-pub use earlier::{EarlierEpoch, Probed};
+pub use change::ChangeUnderWay;
+pub use history::{EarlierEpoch, EpochHistory, Fetching};
 
 const VERSION: u32 = 1;
 /// Roles in which a node's Raft runs and votes in elections.
@@ -54,8 +56,11 @@ pub struct Report {
     pub epoch: u32,
     /// After which time the servers of the next epoch decide what is sealed; none as long as there is none.
     pub next_epoch_from: Option<String>,
-    /// The epochs before it whose servers have not retired, the latest first.
+    pub change: Option<ChangeUnderWay>,
+    /// The hand-overs of the epochs before it, the latest first.
     pub earlier_epochs: Vec<EarlierEpoch>,
+    /// Who holds each of the epochs before it, the latest first.
+    pub history: Vec<EpochHistory>,
     pub state: State,
     pub quorum: Members,
     pub leader: Option<String>,
@@ -197,7 +202,7 @@ pub struct Node {
 }
 
 impl Report {
-    /// What these answers of the members of `view` amount to at this time.
+    /// What these answers of the members of `view` amount to at this time, apart from [past epochs](Self::of_cluster).
     pub fn new(view: &View, probes: &[Probe], now: Timestamp) -> Self {
         let answers: Vec<(&str, &Answer)> = probes
             .iter()
@@ -208,7 +213,9 @@ impl Report {
         let leader = leader(view, &answers);
         let quorum = members(view, &nodes, leader.is_some());
 
-        let found = alarms::all(view, &nodes, &answers, now);
+        let (mut found, change) =
+            (alarms::all(view, &nodes, &answers, now), change::under_way(&answers, now));
+        found.extend(change.as_ref().and_then(ChangeUnderWay::alarm).map(|text| (Kind::Change, None, text)));
         let alarms: Vec<String> = found.iter().map(|(.., text)| text.clone()).collect();
         let acknowledged = acknowledged::standing(view, &answers, now);
         let alarm_details = acknowledged::alarms(found, &acknowledged);
@@ -229,7 +236,9 @@ impl Report {
             name: view.cluster_name(),
             epoch: view.epoch(),
             next_epoch_from: next_epoch(view, &answers).map(|from| from.to_string()),
+            change,
             earlier_epochs: Vec::new(),
+            history: Vec::new(),
             state,
             quorum,
             leader,

@@ -17,6 +17,16 @@ impl Store {
         Certificate::parse(&value).map(Some).map_err(|error| Error::Damaged(error.to_string()))
     }
 
+    /// All exchanges for which a certificate was handed over. Only forks bring those about.
+    pub fn all_handed(&self) -> Result<Vec<ExchangeId>, Error> {
+        let mut all = Vec::new();
+        for entry in self.database.range(HANDED, &[], None, Order::Ascending)? {
+            all.extend(entry?.0.get(..32).and_then(ExchangeId::from_slice));
+        }
+        all.dedup();
+        Ok(all)
+    }
+
     /// The evidence that came with certificates for an exchange.
     pub fn handed_evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Error> {
         let handed = self.database.prefix(HANDED_EVIDENCE, exchange.as_bytes(), Order::Ascending)?;

@@ -9,9 +9,8 @@ use fairpost_node::config::Config;
 use fairpost_node::keys::{CopyKey, Passphrase};
 use fairpost_ops::backup::parts;
 use fairpost_ops::lineage;
-use fairpost_ops::retire::{self, Plan};
 use fairpost_ops::share::read_copy;
-use fairpost_proto::ids::{Protocol, Span};
+use fairpost_proto::ids::Protocol;
 use fairpost_tests::stage::patient;
 use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove};
 
@@ -35,7 +34,7 @@ async fn copies_the_newest_share(cluster: &Cluster) {
 }
 
 /// n1 stays as long as anything speaks against its end. One backup lacks a verdict, and the other is whole.
-async fn retires_not_yet(cluster: &mut Cluster, stale: &Path, whole: &Path) {
+async fn retires_not_yet(cluster: &mut Cluster, stale: &Path, _: &Path) {
     let path = cluster.nodes[0].config.clone();
     let (config, stale) = (text(&path), text(stale));
     let refused = async |code, more: &[&str], says: &str| {
@@ -51,11 +50,6 @@ async fn retires_not_yet(cluster: &mut Cluster, stale: &Path, whole: &Path) {
     refused(1, &["--even-so", "--epoch", "1", &stale], "epoch 0 has not retired yet").await;
     refused(1, &["--even-so", "--epoch", "0"], "name a folder").await;
     refused(1, &["--even-so", "--epoch", "0", &stale], "of the verdicts of n1").await;
-    // When its time is over, nobody has to insist.
-    let plan = Plan { config: &path, epoch: 0, backup: Some(whole), even_so: false, dry_run: true };
-    let later = fairpost::now().plus(Span::from_seconds(91 * 86_400));
-    let tried = Box::pin(retire::retire(&plan, later, &|_, _, _| ())).await;
-    assert!(matches!(tried, Ok(_) | Err(retire::Error::Stale { .. })), "{tried:?}");
     assert!(path.with_file_name("share.toml").exists());
     fs::rename(&aside, &settled).unwrap();
     cluster.launch(0).unwrap();

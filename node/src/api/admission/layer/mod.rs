@@ -31,11 +31,12 @@ use crate::api::body::{Part, seen};
 use crate::api::error;
 
 /// The services for members and operators alone.
-const APART: [&str; 5] = [
+const APART: [&str; 6] = [
     admin_server::SERVICE_NAME,
     audit_server::SERVICE_NAME,
     ceremony_server::SERVICE_NAME,
     consensus_server::SERVICE_NAME,
+    fairpost_api::v1::history_server::SERVICE_NAME,
     peer_server::SERVICE_NAME,
 ];
 fn is_apart(path: &str) -> bool {

@@ -29,11 +29,17 @@ pub enum Kind {
     Authority,
     /// Evidence logs differ.
     Fork,
+    /// A change has stalled.
+    Change,
+    /// A past epoch has not handed over, or too few members hold it.
+    History,
+    /// No member holds a past epoch.
+    HistoryLost,
 }
 
 impl Kind {
     /// All of them: first those that are a member's, see [`Kind::is_members`].
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 16] = [
         Self::NoAnswer,
         Self::NotReady,
         Self::ShareClosed,
@@ -47,6 +53,9 @@ impl Kind {
         Self::Leaders,
         Self::Authority,
         Self::Fork,
+        Self::Change,
+        Self::History,
+        Self::HistoryLost,
     ];
 
     /// Its word, and the page and heading that say what to do, in this program's documentation.
@@ -65,6 +74,9 @@ impl Kind {
             Self::Leaders => ("leaders", "docs/incidents.md#a-compromised-server"),
             Self::Authority => ("authority", "docs/incidents.md#ended-certificates"),
             Self::Fork => ("fork", "docs/incidents.md#fairpostforks"),
+            Self::Change => ("change", "docs/incidents.md#a-stalled-change"),
+            Self::History => ("history", "docs/incidents.md#fairposthistoryatrisk"),
+            Self::HistoryLost => ("history-lost", "docs/incidents.md#lost-history"),
         }
     }
 
@@ -82,7 +94,16 @@ impl Kind {
 
     /// Whether it is about one member, rather than the whole cluster.
     pub const fn is_members(self) -> bool {
-        !matches!(self, Self::Clock | Self::Leaders | Self::Authority | Self::Fork)
+        !matches!(
+            self,
+            Self::Clock
+                | Self::Leaders
+                | Self::Authority
+                | Self::Fork
+                | Self::Change
+                | Self::History
+                | Self::HistoryLost
+        )
     }
 }
 

@@ -1,0 +1,231 @@
+//! Finding who answers a party's request, so that clients need not know of epochs.
+//!
+//! # Specification
+//!
+//! | the exchange | is answered by |
+//! |---|---|
+//! | belongs to the newest epoch that runs here | that engine |
+//! | has its verdict in this member's history | the history |
+//! | belongs to an earlier epoch that still runs here | that engine |
+//! | is of any other epoch | [another member](super::forward) |
+//!
+//! # Guarantees
+//!
+//! Only a member that holds every past epoch says that an exchange has no verdict and gets none (e2e test
+//! `lost_history_is_reported_and_restored`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_api::v1::exchange_server::Exchange as Service;
+use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, ShareParts};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::level::Level;
+use fairpost_proto::request::Method;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use tonic::{Request, Response, Status};
+
+use super::forward::{Direction, Forwarding};
+use super::{dropped_by_policy, patience, state};
+use crate::api::admission::{Admission, Client};
+use crate::api::engines::{Engines, Serving, not_begun};
+use crate::api::error::{self, Answer};
+use crate::contact;
+use crate::history;
+use crate::host::clock;
+use crate::ledger::Owner;
+
+/// How long a forwarded watch may last: longer than any server keeps one open.
+const WATCHED: Duration = Duration::from_secs(300);
+
+pub struct ExchangeRouter {
+    pub engines: Engines,
+    pub history: history::Handle,
+    pub admission: Arc<Admission>,
+    /// How long a request may take whose caller sets no deadline, or a later one.
+    pub limit: Duration,
+}
+
+enum Route {
+    Engine(Arc<Serving>),
+    History(Box<VerdictRecord>),
+    Forward(Forwarding),
+}
+
+/// Answers a unary call by its route; `$stored` makes the answer from the history.
+macro_rules! routed {
+    ($router:ident, $request:ident, $call:ident, $method:expr, $stored:expr) => {
+        match $router.route($method, &$request).await? {
+            Route::Engine(engine) => engine.exchange.$call($request).await,
+            Route::History(record) => Ok(Response::new($stored(*record))),
+            Route::Forward(forwarding) => {
+                let limit = patience(&$request, $router.limit);
+                let call = async |mut client: super::forward::Client, request| client.$call(request).await;
+                Box::pin(forwarding.ask($request.into_inner(), limit, false, call)).await
+            }
+        }
+    };
+}
+
+impl ExchangeRouter {
+    async fn route(&self, method: Method, request: &Request<PartyRequest>) -> Result<Route, Status> {
+        let (newest, nro) = (self.engines.newest().ok_or_else(not_begun)?, &request.get_ref().nro);
+        match newest.contact.ledger.tenure().owner_of(nro) {
+            Owner::This => return Ok(Route::Engine(newest)),
+            Owner::Next => {
+                return Forwarding::new(&self.history, request, &newest, Direction::Later).map(Route::Forward);
+            }
+            Owner::Before => {}
+        }
+        // What is no NRO is for the engine to refuse.
+        let Ok(parsed) = Signed::<Nro>::parse(nro) else { return Ok(Route::Engine(newest)) };
+        let (exchange, created) = (parsed.payload().terms.exchange(), parsed.payload().terms.created);
+        // Another member may be able to read what this one can't.
+        let stored = self.history.find(&exchange).ok().flatten();
+        let is_decided = stored.is_some();
+        let is_enough =
+            |it: &VerdictRecord| method != Method::Proof || it.certificate.is_some() || it.dropped.is_some();
+        if let Some(record) = stored.filter(is_enough) {
+            return self.admit(method, request, record).await;
+        }
+        let mut oldest = Arc::clone(&newest);
+        while let Some(engine) = oldest.epoch().checked_sub(1).and_then(|before| self.engines.get(before)) {
+            match engine.contact.ledger.tenure().owner_of(nro) {
+                Owner::This => return Ok(Route::Engine(engine)),
+                Owner::Next => {
+                    return Err(error::unavailable(
+                        "this exchange is being handed to the next epoch: ask again",
+                    ));
+                }
+                Owner::Before => oldest = engine,
+            }
+        }
+        let forwarding = Forwarding::new(&self.history, request, &oldest, Direction::Earlier)?;
+        let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
+        Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
+    }
+
+    /// Whether this member has all that earlier epochs decided, and nobody can decide the exchange any more.
+    fn is_abandoned(&self, oldest: &Serving, exchange: &ExchangeId, created: Timestamp) -> bool {
+        oldest.member.hand_over.can_never_take_over(exchange, created)
+            && self.history.missing_epochs(oldest.epoch()).is_empty()
+    }
+
+    fn not_here(&self, before: u32) -> Status {
+        let missing: Vec<String> = self.history.missing_epochs(before).iter().map(u32::to_string).collect();
+        error::unavailable(if missing.is_empty() {
+            "no member that answers can decide or prove this exchange yet: ask again".to_owned()
+        } else {
+            let missing = missing.join(", ");
+            format!(
+                "this server lacks the history of epoch {missing}, and no member that answers has this exchange"
+            )
+        })
+    }
+
+    /// Checks that whoever asks may know of this verdict.
+    async fn admit(
+        &self,
+        method: Method,
+        request: &Request<PartyRequest>,
+        record: VerdictRecord,
+    ) -> Result<Route, Status> {
+        let PartyRequest { request: signed, nro, evidence } = request.get_ref().clone();
+        let evidence = Some(evidence).filter(|evidence| !evidence.is_empty());
+        let (client, key, trust, epoch) =
+            (Client::of(request), signed.clone(), self.history.trust(), record.epoch);
+        // A later level accepts all that an earlier one did.
+        let checked = self.admission.check(&client, &key, move || {
+            let view = trust.view_of(epoch).unwrap_or(trust.view());
+            contact::admit(view, Level::NEWEST, method, &signed, &nro, evidence.as_deref())
+        });
+        checked.await?;
+        match record.dropped {
+            Some(dropped) if method == Method::Proof => Err(dropped_by_policy(dropped)),
+            _ => Ok(Route::History(Box::new(record))),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Service for ExchangeRouter {
+    async fn redeem(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+        routed!(self, request, redeem, Method::Redeem, outcome)
+    }
+
+    async fn withdraw(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+        routed!(self, request, withdraw, Method::Withdraw, outcome)
+    }
+
+    async fn refuse(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+        routed!(self, request, refuse, Method::Refuse, outcome)
+    }
+
+    async fn get_status(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
+        routed!(self, request, get_status, Method::Status, outcome)
+    }
+
+    async fn get_proof(&self, request: Request<PartyRequest>) -> Answer<ProofParts> {
+        routed!(self, request, get_proof, Method::Proof, proof)
+    }
+
+    type WatchStream = BoxStream<'static, Result<Outcome, Status>>;
+
+    async fn watch(&self, request: Request<PartyRequest>) -> Answer<Self::WatchStream> {
+        match self.route(Method::Status, &request).await? {
+            Route::Engine(engine) => engine.exchange.watch(request).await,
+            Route::History(record) => Ok(Response::new(stream::iter([Ok(outcome(*record))]).boxed())),
+            Route::Forward(forwarding) => {
+                let call = async |mut client: super::forward::Client, request| client.watch(request).await;
+                let watching = Box::pin(forwarding.ask(request.into_inner(), WATCHED, true, call)).await?;
+                Ok(watching.map(|outcomes| outcomes.boxed()))
+            }
+        }
+    }
+
+    async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
+        let current = self.engines.get(self.history.trust().view().epoch());
+        let current =
+            current.ok_or_else(|| error::unavailable("this server is no member of the newest epoch"))?;
+        current.exchange.confirm_posting(request).await
+    }
+
+    async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
+        let owns = |engine: &Arc<Serving>| {
+            engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == Owner::This
+        };
+        let engine = self.engines.all().into_iter().find(owns);
+        let engine =
+            engine.ok_or_else(|| error::unavailable("the epoch of this exchange does not run here"))?;
+        engine.exchange.get_share(request).await
+    }
+}
+
+fn over() -> Status {
+    let message = "no verdict on this exchange is on record, and the epoch that could have decided it is gone: seal the \
+                   mail again";
+    error::precondition("epoch_over", message.into(), &[])
+}
+
+fn outcome(record: VerdictRecord) -> Outcome {
+    Outcome {
+        state: state(record.leaf.verdict).into(),
+        token: record.token.to_vec(),
+        evidence: record.evidence.unwrap_or_default(),
+        server_time_millis: clock::now().millis(),
+        evidence_dropped_millis: record.dropped.map_or(0, Timestamp::millis),
+    }
+}
+
+fn proof(record: VerdictRecord) -> ProofParts {
+    ProofParts {
+        state: state(record.leaf.verdict).into(),
+        nro: record.nro.unwrap_or_default(),
+        evidence: record.evidence.unwrap_or_default(),
+        certificate: record.certificate.unwrap_or_default(),
+        token: record.token.to_vec(),
+    }
+}

@@ -1,0 +1,88 @@
+//! The service by which members replicate past epochs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_api::tls::Places;
+use fairpost_api::v1::history_server::History;
+use fairpost_api::v1::{
+    ExportEvidenceRequest, ExportEvidenceResponse, ExportLogRequest, GetHoldingsRequest, Holdings,
+    ListVerdictRecordsRequest, ListVerdictRecordsResponse,
+};
+use fairpost_proto::ids::KeyId;
+use futures::stream::BoxStream;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tonic::{Request, Response, Status};
+use tracing::info;
+
+use super::audit::export::{self, PIECE};
+use super::audit::past::PastExport;
+use super::auth::Gate;
+use super::error::{self, Answer};
+use crate::history;
+use crate::host::turns::off_thread;
+
+/// How many exports and pages may be under way for one caller, and for all together.
+const EXPORTS: (usize, usize) = (2, 16);
+const RETRY: Duration = Duration::from_secs(1);
+
+pub struct HistoryService {
+    /// Admits former members too: they learn here that they may erase their shares.
+    gate: Gate,
+    history: history::Handle,
+    exports: Arc<Places<KeyId>>,
+    halted: watch::Receiver<bool>,
+}
+
+impl HistoryService {
+    pub fn new(gate: Gate, history: history::Handle, halted: watch::Receiver<bool>) -> Self {
+        Self { gate, history, exports: Places::new(EXPORTS.0, EXPORTS.1), halted }
+    }
+
+    /// Personal data goes to the newest view's members and operators only.
+    fn enter<T>(&self, request: &Request<T>) -> Result<(KeyId, fairpost_api::tls::Place<KeyId>), Status> {
+        let caller = Gate::new(self.history.trust().view()).caller(request)?;
+        let place = self.exports.take(caller);
+        Ok((caller, place.ok_or_else(|| error::overloaded("too many exports are under way", RETRY))?))
+    }
+}
+
+#[tonic::async_trait]
+impl History for HistoryService {
+    async fn get_holdings(&self, request: Request<GetHoldingsRequest>) -> Answer<Holdings> {
+        self.gate.operator(&request)?;
+        Ok(Response::new(self.history.holdings()))
+    }
+
+    type ExportLogStream = BoxStream<'static, Result<ExportEvidenceResponse, Status>>;
+
+    async fn export_log(&self, request: Request<ExportLogRequest>) -> Answer<Self::ExportLogStream> {
+        let (caller, place) = self.enter(&request)?;
+        let ExportLogRequest { epoch, after_sequence } = request.into_inner();
+        info!(%caller, epoch, after_sequence, "a member fetches the log of a past epoch");
+        let (history, asked) =
+            (self.history.clone(), ExportEvidenceRequest { after_sequence, ..Default::default() });
+        let export = spawn_blocking(move || PastExport::begin(history, epoch, &asked)).await;
+        Ok(Response::new(export::stream(export.map_err(error::internal)??, place, self.halted.clone())))
+    }
+
+    async fn list_verdict_records(
+        &self,
+        request: Request<ListVerdictRecordsRequest>,
+    ) -> Answer<ListVerdictRecordsResponse> {
+        let (caller, place) = self.enter(&request)?;
+        let (ListVerdictRecordsRequest { epoch, cursor }, history) =
+            (request.into_inner(), self.history.clone());
+        if cursor.is_empty() {
+            info!(%caller, epoch, "the verdict records of a past epoch are exported");
+        }
+        let page = off_thread(place, move || {
+            let page = history.store().map(|store| store.records(epoch, &cursor, PIECE)).transpose();
+            page.inspect_err(|error| history.note_failure(error))
+        });
+        let (records, cursor) =
+            page.await.map_err(error::internal)?.map_err(error::internal)?.unwrap_or_default();
+        Ok(Response::new(ListVerdictRecordsResponse { records, cursor }))
+    }
+}

@@ -1,0 +1,117 @@
+//! Where a member keeps its epochs.
+//!
+//! # Specification
+//!
+//! The member's first epoch is where its configuration says. Each later one has a directory `epochs/N` with its share,
+//! its `data`, and a configuration that is derived from the first. From level 3 on that directory is in the member's
+//! data directory, and is removed when the epoch retires. Below level 3 it is in the data directory of the epoch
+//! before, where version 0.1.0-2 looks for it.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::keys::public_file;
+
+pub(super) const EPOCHS: &str = "epochs";
+/// An epoch's directory counts only while it has this file.
+pub const CONFIG: &str = "fairpostd.toml";
+/// The ports of retired epochs, which old trust files name.
+const FORMER_PORTS: &str = "former-ports";
+
+/// The directories of the epochs after the member's first, ascending.
+pub fn later_epochs(data: &Path) -> Vec<(u32, PathBuf)> {
+    let mut found = Vec::new();
+    for (epoch, directory) in directories(data) {
+        found.extend(later_epochs(&directory.join("data")));
+        if directory.join(CONFIG).exists() {
+            found.push((epoch, directory));
+        }
+    }
+    found.sort();
+    found
+}
+
+fn directories(data: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
+    let entries = fs::read_dir(data.join(EPOCHS)).into_iter().flatten().flatten();
+    let entries = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    entries.filter_map(|entry| Some((entry.file_name().to_str()?.parse().ok()?, entry.path())))
+}
+
+/// The databases and claims in an epoch's data directory.
+fn databases(data: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(data).into_iter().flatten().flatten();
+    let is_database = |entry: &fs::DirEntry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        ["ledger", "log", "witness", "archive", "reserve", "claims"].contains(&name.as_str())
+            || name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok())
+            || name.starts_with("claims-before-")
+    };
+    entries.filter(is_database).map(|entry| entry.path())
+}
+
+pub fn has_databases(data: &Path) -> bool {
+    databases(data).next().is_some()
+}
+
+pub fn delete_databases(data: &Path) -> io::Result<()> {
+    databases(data).try_for_each(|path| remove(&path))
+}
+
+/// Removes the directories of epochs up to this one that neither count nor contain one that does.
+pub fn prune(data: &Path, until: u32) -> io::Result<()> {
+    for (_, directory) in directories(data).filter(|(epoch, _)| *epoch <= until) {
+        let inner = directory.join("data");
+        prune(&inner, until)?;
+        let is_needed = directory.join(CONFIG).exists()
+            || directories(&inner)
+                .any(|(_, later)| later.join("data").exists() || later.join(CONFIG).exists());
+        if !is_needed {
+            remove(&directory)?;
+        }
+    }
+    Ok(())
+}
+
+pub fn former_ports(data: &Path) -> BTreeSet<u16> {
+    let text = fs::read_to_string(data.join(FORMER_PORTS)).unwrap_or_default();
+    text.split_whitespace().filter_map(|port| port.parse().ok()).collect()
+}
+
+pub fn add_former_port(data: &Path, port: u16) -> io::Result<()> {
+    let ports: BTreeSet<u16> = former_ports(data).into_iter().chain([port]).collect();
+    let lines: Vec<String> = ports.iter().map(|port| format!("{port}\n")).collect();
+    public_file::write(&data.join(FORMER_PORTS), lines.concat().as_bytes())
+}
+
+/// Removes a file or a directory, if it is there.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pruning_spares_what_contains_a_live_epoch() {
+        let root = tempfile::tempdir().unwrap();
+        let [first, second, third] =
+            ["epochs/1", "epochs/1/data/epochs/2", "epochs/3"].map(|name| root.path().join(name));
+        for directory in [&first, &second, &third] {
+            fs::create_dir_all(directory.join("data")).unwrap();
+            fs::write(directory.join(CONFIG), "").unwrap();
+        }
+        let epochs = || later_epochs(root.path()).into_iter().map(|(epoch, _)| epoch).collect::<Vec<_>>();
+        assert_eq!(epochs(), [1, 2, 3]);
+        fs::remove_file(first.join(CONFIG)).unwrap();
+        prune(root.path(), 1).unwrap();
+        assert_eq!(epochs(), [2, 3]);
+        fs::remove_file(second.join(CONFIG)).unwrap();
+        prune(root.path(), 2).unwrap();
+        assert_eq!((epochs(), first.exists()), (vec![3], false));
+    }
+}

@@ -1,0 +1,226 @@
+//! Copying into the history store what this member has itself: the ledgers of its ended epochs, and archives of 0.1.0-2.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use fairpost_proto::evidence_log::{Ballot, Entry, VerdictRecord};
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::view::View;
+use tracing::{error, info};
+
+use super::{Error, Handle, plan};
+use crate::epochs::hand_over::HandOver;
+use crate::epochs::known::Files;
+use crate::host::background;
+use crate::ledger::Block;
+use crate::store::{self, Append, Archive, Completeness, KeptLeaf, Ledger, LoggedEntry};
+use crate::witness::tally::Tally;
+use crate::witness::{self, copies};
+
+/// How many entries, leaves or records are written at once, about.
+const BATCH: usize = 1024;
+
+/// An epoch whose engine runs here.
+pub struct LocalEpoch {
+    pub name: String,
+    pub view: Arc<View>,
+    pub ledger: Ledger,
+    pub witness: witness::Handle,
+    pub copies: copies::Handle,
+    pub hand_over: HandOver,
+    pub files: Files,
+}
+
+/// The entry as an evidence log has it.
+pub(crate) fn entry_of(tally: &Tally) -> Entry {
+    let Block { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
+    let votes = tally
+        .votes()
+        .map(|counted| Ballot { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() });
+    let mut votes: Vec<Ballot> = votes.collect();
+    votes.sort_by_key(|ballot| *ballot.vote.signer());
+    Entry { sequence, time, log_size, log_root, leaves, votes }
+}
+
+/// What the ledger keeps of the leaf at `place`; none if another ledger has taken its place.
+pub(crate) fn kept_of(
+    ledger: &Ledger,
+    tally: &Tally,
+    place: usize,
+) -> Result<Option<KeptLeaf>, store::Error> {
+    let Some(leaf) = tally.block().leaves.get(place) else { return Ok(None) };
+    let Some(exchange) = ledger.exchange_in(&leaf.exchange, leaf.round)? else { return Ok(None) };
+    Ok(Some(KeptLeaf {
+        nro: exchange.dropped.is_none().then_some(exchange.nro),
+        evidence: exchange.evidence,
+        dropped: exchange.dropped,
+        token: ledger.token(&leaf.exchange, leaf.verdict)?.map(|token| token.to_bytes()),
+        acknowledgements: tally.acknowledgements(place).cloned().collect(),
+    }))
+}
+
+impl LocalEpoch {
+    /// Whether the epoch decides nothing any more.
+    pub(super) fn is_over(&self) -> bool {
+        self.files.is_settled() || self.files.is_retired()
+    }
+
+    /// A ledger that lacks entries on which this member has voted was lost, and has not come back.
+    pub(super) fn has_whole_ledger(&self) -> bool {
+        !self.witness.has_lost_store() && self.witness.voted().is_ok_and(|voted| voted <= self.ledger.last())
+    }
+
+    /// Ends the epoch for a member that has missed the hand-over, or whose epoch had no quorum for it.
+    pub(super) fn end_if_overdue(&self, erased: usize, now: Timestamp) -> Result<(), Error> {
+        // An honest member erases its share only after a quorum has settled.
+        let is_overdue =
+            erased > self.view.quorum().f() || self.hand_over.last_deadline().is_some_and(|it| it < now);
+        if is_overdue && !self.is_over() {
+            self.files.put_settled()?;
+        }
+        if self.files.is_settled() && !self.files.is_retired() && !self.witness.is_share_erased() {
+            self.witness.erase_share().map_err(|error| Error::Invalid(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Entries from this one on, as many as make a batch.
+    fn read(&self, from: u64, until: u64) -> Result<Vec<LoggedEntry>, Error> {
+        let replaced = || Error::Invalid("the ledger was replaced meanwhile".into());
+        let (mut entries, mut size) = (Vec::new(), 0);
+        for sequence in from..=until {
+            let tally = self.witness.tally(&self.ledger.block_once(sequence)?.ok_or_else(replaced)?)?;
+            let entry = entry_of(&tally);
+            let kept = (0..entry.leaves.len())
+                .map(|place| kept_of(&self.ledger, &tally, place)?.ok_or_else(replaced));
+            size += entry.leaves.len().max(1);
+            entries.push(LoggedEntry { kept: kept.collect::<Result<_, Error>>()?, entry });
+            if size >= BATCH {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Verdicts of branches that this member's log lacks, for which others have handed it the quorum certificate.
+    fn handed_over(&self) -> Result<Vec<VerdictRecord>, Error> {
+        let mut records = Vec::new();
+        for id in self.witness.all_handed()? {
+            if let Some((exchange, certificate)) = self.witness.handed_over(&id)?
+                && let Some(token) = self.ledger.token(&id, exchange.leaf.verdict)?
+            {
+                records.push(VerdictRecord {
+                    epoch: self.view.epoch(),
+                    leaf: exchange.leaf,
+                    nro: Some(exchange.nro),
+                    evidence: exchange.evidence,
+                    dropped: None,
+                    certificate: Some(certificate.to_bytes()),
+                    token: token.to_bytes(),
+                });
+            }
+        }
+        Ok(records)
+    }
+}
+
+impl Handle {
+    /// Copies what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
+    pub(super) async fn copy_ledger(&self, local: &Arc<LocalEpoch>) -> Result<(), Error> {
+        let (store, epoch, is_whole) =
+            (self.store_or_create()?, local.view.epoch(), local.has_whole_ledger());
+        local.copies.check_all().await?;
+        let (last, before) = (local.ledger.last(), store.state(epoch));
+        // Behind another member's log the own one may have verdicts anywhere.
+        let is_own = before.origin.as_ref() == Some(&local.name);
+        let mut next = if is_own { before.proved_until + 1 } else { 1 };
+        loop {
+            self.check_room()?;
+            let (store, local) = (store.clone(), Arc::clone(local));
+            let copied = background::spawn(move || {
+                let entries = local.read(next, last)?;
+                let count = entries.len() as u64;
+                store.put_entries(&local.view, Append::From(&local.name), entries)?;
+                if next + count > last {
+                    store.put_records(&local.view, local.handed_over()?)?;
+                }
+                Ok::<_, Error>(count)
+            });
+            next += copied.await??;
+            if next > last {
+                break;
+            }
+        }
+        if is_whole && (before.completeness != Completeness::Complete || !local.files.is_copied()) {
+            store.finish(epoch, Completeness::Complete)?;
+            local.files.put_copied()?;
+            info!(epoch, verdicts = store.state(epoch).verdicts, "the epoch is archived");
+        }
+        Ok(())
+    }
+
+    /// Opens the archive of 0.1.0-2 in this data directory, of this epoch's engine, unless it is imported already.
+    pub fn add_archive(&self, data: &Path, epoch: u32) {
+        let add = || {
+            let Some(archive) = Archive::open(data, &self.0.options.memory)? else { return Ok(()) };
+            let (epochs, files) = (archive.epochs()?, Files::new(data));
+            if epochs.iter().any(|(archived, _)| archived + 1 == epoch) {
+                files.put_before_retired()?;
+            }
+            let is_stored =
+                |(epoch, _): &(u32, u64)| self.state(*epoch).completeness != Completeness::Unfinished;
+            if !files.has_imported(&epochs) || !epochs.iter().all(is_stored) {
+                self.0.archives.lock().insert(data.to_owned(), archive);
+            }
+            Ok::<_, Error>(())
+        };
+        if let Err(problem) = add() {
+            error!(%problem, "an archive can't be read; its epochs are fetched from the other members");
+        }
+    }
+
+    /// Whether an archive in this data directory is still needed.
+    pub fn needs_archive(&self, data: &Path) -> bool {
+        self.0.archives.lock().contains_key(data)
+    }
+
+    pub(super) async fn import_archives(&self) -> Result<(), Error> {
+        let archives = self.0.archives.lock().clone();
+        for (data, archive) in archives {
+            let (store, trust) = (self.store_or_create()?, self.trust());
+            let mut next = Some(Vec::new());
+            while let Some(cursor) = next {
+                self.check_room()?;
+                let (store, archive, trust) = (store.clone(), archive.clone(), Arc::clone(&trust));
+                let imported = background::spawn(move || {
+                    let (records, next) = archive.records(&cursor, BATCH)?;
+                    let mut by_epoch = BTreeMap::<u32, Vec<_>>::new();
+                    for record in records {
+                        by_epoch.entry(record.epoch).or_default().push(record);
+                    }
+                    for (epoch, records) in by_epoch {
+                        trust.view_of(epoch).map(|view| store.put_records(view, records)).transpose()?;
+                    }
+                    Ok::<_, store::Error>(next)
+                });
+                next = match imported.await? {
+                    // It would keep its epochs from being fetched.
+                    Err(error @ store::Error::Corrupt { .. }) => {
+                        self.0.archives.lock().remove(&data);
+                        return Err(error.into());
+                    }
+                    imported => imported?,
+                };
+            }
+            let epochs = archive.epochs()?;
+            for (epoch, size) in &epochs {
+                store.finish(*epoch, plan::completeness(&trust, *epoch, *size))?;
+            }
+            Files::new(&data).put_imported(&epochs)?;
+            self.0.archives.lock().remove(&data);
+            info!(path = %Archive::path(&data).display(), "the archive is imported into the history store");
+        }
+        Ok(())
+    }
+}

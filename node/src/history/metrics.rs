@@ -1,0 +1,35 @@
+//! Metrics of the history. They have no label for the epoch, so their number does not grow with the years.
+
+use fairpost_api::v1::HoldingState;
+use metrics::{describe_gauge, gauge};
+
+use super::{Handle, holders};
+
+const MISSING: &str = "fairpost_history_epochs_missing";
+const HOLDERS: &str = "fairpost_history_fewest_holders";
+const BACKLOG: &str = "fairpost_history_verdicts_to_fetch";
+
+pub fn describe() {
+    describe_gauge!(MISSING, "Past epochs that this member does not hold completely.");
+    describe_gauge!(
+        HOLDERS,
+        "How many current members hold the past epoch that the fewest hold; all members if there is no past epoch."
+    );
+    describe_gauge!(BACKLOG, "Verdicts that this member has yet to fetch of the epoch that it is fetching.");
+}
+
+impl Handle {
+    /// Sets the gauges.
+    pub fn sample(&self) {
+        let (own, quorum) = (self.holdings().epochs, self.trust().view().quorum());
+        let is_held = |state| matches!(state, HoldingState::Archived | HoldingState::InLedger);
+        gauge!(MISSING).set(own.iter().filter(|holding| !is_held(holding.state())).count() as f64);
+        let backlog = own.iter().map(|holding| holding.expected_verdicts.saturating_sub(holding.verdicts));
+        gauge!(BACKLOG).set(backlog.sum::<u64>() as f64);
+        let counts = own.iter().map(|holding| {
+            let all = self.current_holdings(holding.epoch);
+            holders(&all.iter().collect::<Vec<_>>(), quorum.f()).filter(|holds| *holds).count()
+        });
+        gauge!(HOLDERS).set(counts.min().unwrap_or(quorum.n()) as f64);
+    }
+}

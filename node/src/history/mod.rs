@@ -1,0 +1,326 @@
+//! Every member holds what all past epochs have decided, in its [history store](store::History).
+//!
+//! # Specification
+//!
+//! | task | file |
+//! |---|---|
+//! | ask the other members what they hold, and learn the newest view | `peers` |
+//! | copy an epoch from this member's own ledger once it has handed over, or from an archive of 0.1.0-2 | `local` |
+//! | choose a member that holds more of an epoch than this one | `plan` |
+//! | fetch from it, and verify what comes | `fetch` |
+//! | run these, and drop statements after the retention period | `service` |
+//!
+//! # Guarantees
+//!
+//! - Nothing from another member is stored before it is verified (e2e test `a_byzantine_source_cannot_spoil_history`).
+//! - A member ends up with as many verdicts and proofs as any honest member that it reaches.
+//! - An epoch may retire only when a quorum of the current members holds it, and this member has copied its own
+//!   ledger ([`Handle::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
+
+mod fetch;
+mod local;
+pub mod metrics;
+mod peers;
+mod plan;
+mod service;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+use std::{fs, io};
+
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::{Holding, HoldingState, Holdings};
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
+use fairpost_proto::trust::Trust;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use crate::epochs::layout::remove;
+use crate::store::{self, Archive, Completeness, Memory};
+pub use local::LocalEpoch;
+pub(crate) use local::{entry_of, kept_of};
+pub use peers::Peer;
+pub use plan::{completeness, holders};
+
+/// A file in the data directory: the store is set aside at the next start.
+const DAMAGE_MARKER: &str = "history-is-damaged";
+/// Where it stays until everything is fetched again.
+const DAMAGED_STORE: &str = "history.damaged";
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error(transparent)]
+    Witness(#[from] crate::witness::Error),
+    #[error(transparent)]
+    Files(#[from] crate::epochs::known::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{}", .0.message())]
+    Call(#[from] tonic::Status),
+    #[error("{0}")]
+    Invalid(String),
+    #[error("only {free_mib} MiB of the disk are free")]
+    NoRoom { free_mib: u64 },
+}
+
+pub struct Options {
+    /// The member's first data directory.
+    pub data: PathBuf,
+    pub memory: Memory,
+    pub key: KeyId,
+    pub credentials: Credentials,
+    pub newest: watch::Sender<Arc<Trust>>,
+}
+
+/// This member's history. Clones are the same.
+#[derive(Clone)]
+pub struct Handle(Arc<Inner>);
+
+struct Inner {
+    options: Options,
+    /// None until there is something to store.
+    store: Mutex<Option<store::History>>,
+    is_damaged: AtomicBool,
+    /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
+    archives: Mutex<BTreeMap<PathBuf, Archive>>,
+    /// The epochs whose engines run here.
+    local: watch::Sender<BTreeMap<u32, Arc<LocalEpoch>>>,
+    peers: watch::Sender<Vec<Peer>>,
+    fetching: Mutex<Option<Progress>>,
+    /// The epochs whose ledgers were copied after all conditions for retiring were met.
+    copied_last: Mutex<BTreeSet<u32>>,
+}
+
+/// A fetch that is under way.
+#[derive(Clone, Copy)]
+struct Progress {
+    epoch: u32,
+    started: Instant,
+    verdicts_before: u64,
+    expected: u64,
+}
+
+impl Handle {
+    /// Opens the store if there is one. Damage is no reason not to start: the others have the same.
+    pub fn open(options: Options) -> Result<Self, Error> {
+        let (data, memory) = (&options.data, &options.memory);
+        if data.join(DAMAGE_MARKER).exists() {
+            set_aside(data)?;
+        }
+        let opened = store::History::path(data).exists().then(|| store::History::open(data, memory));
+        let store = match opened.transpose() {
+            Err(problem @ (store::Error::Corrupt { .. } | store::Error::Failed { .. })) => {
+                error!(%problem, "the history store is damaged, and is fetched again from the other members");
+                set_aside(data)?;
+                None
+            }
+            opened => opened?,
+        };
+        Ok(Self(Arc::new(Inner {
+            options,
+            store: Mutex::new(store),
+            is_damaged: AtomicBool::default(),
+            archives: Mutex::default(),
+            local: watch::Sender::default(),
+            peers: watch::Sender::default(),
+            fetching: Mutex::default(),
+            copied_last: Mutex::default(),
+        })))
+    }
+
+    /// The newest trust that this member knows.
+    pub fn trust(&self) -> Arc<Trust> {
+        Arc::clone(&self.0.options.newest.borrow())
+    }
+
+    pub fn store(&self) -> Option<store::History> {
+        self.0.store.lock().clone()
+    }
+
+    fn store_or_create(&self) -> Result<store::History, store::Error> {
+        let (mut store, Options { data, memory, .. }) = (self.0.store.lock(), &self.0.options);
+        match &*store {
+            Some(store) => Ok(store.clone()),
+            None => Ok(store.insert(store::History::open(data, memory)?).clone()),
+        }
+    }
+
+    pub fn state(&self, epoch: u32) -> store::EpochState {
+        self.store().map(|store| store.state(epoch)).unwrap_or_default()
+    }
+
+    /// An engine has started.
+    pub fn add_engine(&self, local: LocalEpoch) {
+        self.0.local.send_modify(|all| drop(all.insert(local.view.epoch(), Arc::new(local))));
+    }
+
+    pub fn remove_engine(&self, epoch: u32) {
+        self.0.local.send_modify(|all| drop(all.remove(&epoch)));
+    }
+
+    fn engine(&self, epoch: u32) -> Option<Arc<LocalEpoch>> {
+        self.0.local.borrow().get(&epoch).cloned()
+    }
+
+    /// The engine of the newest view; none if this member has left, or has not joined yet.
+    fn current_engine(&self) -> Option<Arc<LocalEpoch>> {
+        self.engine(self.trust().view().epoch())
+    }
+
+    /// The time of the newest ledger here. Retention goes by it, so that a wrong clock loses nothing.
+    fn ledger_time(&self) -> Timestamp {
+        let local = self.0.local.borrow();
+        local.values().map(|local| local.ledger.state().time).max().unwrap_or(Timestamp::EPOCH)
+    }
+
+    /// The verdict on this exchange, if a past epoch has one here.
+    pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, store::Error> {
+        let found = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
+        let mut found = found.inspect_err(|error| self.note_failure(error))?.flatten();
+        let archives: Vec<Archive> = self.0.archives.lock().values().cloned().collect();
+        for archive in archives {
+            if found.is_none() {
+                found = archive.get(exchange)?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whoever reads the store reports its errors here.
+    pub fn note_failure(&self, error: &store::Error) {
+        let own = store::History::path(&self.0.options.data);
+        if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
+            && !self.0.is_damaged.swap(true, Ordering::Relaxed)
+        {
+            error!(%error, "the history store is damaged; it is fetched again if the other members hold everything");
+        }
+    }
+
+    /// What this member tells others of its history.
+    pub fn holdings(&self) -> Holdings {
+        let newest_epoch = self.trust().view().epoch();
+        let has_taken_over = self.current_engine().is_some_and(|current| current.hand_over.has_taken_over());
+        Holdings {
+            epochs: (0..newest_epoch).map(|epoch| self.holding(epoch)).collect(),
+            newest_epoch,
+            has_taken_over,
+        }
+    }
+
+    fn holding(&self, epoch: u32) -> Holding {
+        let (stored, engine) = (self.state(epoch), self.engine(epoch));
+        let fetching = self.0.fetching.lock().filter(|progress| progress.epoch == epoch);
+        let state = match (stored.completeness, &engine) {
+            (Completeness::Complete, _) if !self.0.is_damaged.load(Ordering::Relaxed) => {
+                HoldingState::Archived
+            }
+            (_, Some(engine)) if !engine.is_over() => HoldingState::HandingOver,
+            (_, Some(engine)) if engine.has_whole_ledger() => HoldingState::InLedger,
+            _ if fetching.is_some() => HoldingState::Fetching,
+            (Completeness::Unfinished, _) if self.is_in_archive(epoch) => HoldingState::InLedger,
+            (Completeness::Unfinished, _) => HoldingState::Missing,
+            _ => HoldingState::Partial,
+        };
+        let seconds_left = fetching.and_then(|progress| {
+            let done = stored.verdicts.checked_sub(progress.verdicts_before).filter(|done| *done > 0)?;
+            let left = progress.expected.saturating_sub(stored.verdicts);
+            Some((progress.started.elapsed().as_secs_f64() * left as f64 / done as f64).ceil() as u64)
+        });
+        Holding {
+            epoch,
+            state: state.into(),
+            sequence: stored.sequence,
+            log_size: stored.log_size,
+            log_root: stored.log_root().as_bytes().to_vec(),
+            verdicts: stored.verdicts,
+            proofs: stored.proofs,
+            records: stored.records,
+            expected_verdicts: fetching.map_or(0, |progress| progress.expected),
+            seconds_left,
+            erased: stored.erased.iter().copied().map(u32::from).collect(),
+            has_log: stored.origin.is_some(),
+        }
+    }
+
+    fn is_in_archive(&self, epoch: u32) -> bool {
+        let archives = self.0.archives.lock();
+        archives.values().flat_map(Archive::epochs).flatten().any(|(archived, _)| archived == epoch)
+    }
+
+    /// The epochs before this one of which a verdict may be missing here.
+    pub fn missing_epochs(&self, before: u32) -> Vec<u32> {
+        let is_missing = |epoch: &u32| {
+            let own = self.holding(*epoch);
+            let others = self.current_holdings(*epoch);
+            let faults = self.trust().view().quorum().f();
+            own.state() != HoldingState::Archived
+                || others.iter().filter(|other| other.verdicts > own.verdicts).count() > faults
+        };
+        (0..before).filter(is_missing).collect()
+    }
+
+    /// The other members, and former ones that may hold something, as they answered last.
+    pub fn peers(&self) -> Vec<Peer> {
+        self.0.peers.borrow().clone()
+    }
+
+    /// What the current members that answer hold of this epoch, this one included.
+    fn current_holdings(&self, epoch: u32) -> Vec<Holding> {
+        let own = self.current_engine().map(|_| self.holding(epoch));
+        let peers = self.0.peers.borrow();
+        let others = peers.iter().filter(|peer| peer.is_current).filter_map(|peer| peer.holding(epoch));
+        others.cloned().chain(own).collect()
+    }
+
+    /// Whether no other member needs this epoch's engine any more: a quorum holds the epoch, and all current members
+    /// have taken over its open exchanges.
+    fn is_replicated(&self, epoch: u32) -> bool {
+        let (quorum, holdings) = (self.trust().view().quorum(), self.current_holdings(epoch));
+        let has_taken_over = |peer: &Peer| {
+            let said = peer.holdings.as_ref();
+            said.is_some_and(|said| said.has_taken_over && said.newest_epoch >= peer.epoch)
+        };
+        holders(&holdings.iter().collect::<Vec<_>>(), quorum.f()).filter(|holds| *holds).count() >= quorum.q()
+            && self.holdings().has_taken_over
+            && self.0.peers.borrow().iter().filter(|peer| peer.is_current).all(has_taken_over)
+    }
+
+    /// Whether the engine of this epoch may stop, and its databases be deleted.
+    pub fn may_retire(&self, epoch: u32) -> bool {
+        let needs_copy = self.engine(epoch).is_some() && !self.0.copied_last.lock().contains(&epoch);
+        !needs_copy && self.holding(epoch).state() == HoldingState::Archived && self.is_replicated(epoch)
+    }
+
+    /// Whether an engine here still has its share although its epoch has a successor.
+    pub fn has_share_to_erase(&self) -> bool {
+        let local = self.0.local.borrow();
+        local
+            .values()
+            .filter_map(|local| local.hand_over.next_epoch())
+            .any(|next| next.is_agreed && !next.is_share_erased)
+    }
+
+    /// Notes that this member's share of the epoch is gone.
+    pub fn note_erased(&self, epoch: u32) -> Result<(), store::Error> {
+        let trust = self.trust();
+        let own = trust.view_of(epoch).and_then(|view| view.member_by_key(self.0.options.key));
+        self.store_or_create()?.note_erased(epoch, own.map(|(index, _)| index))
+    }
+}
+
+fn set_aside(data: &Path) -> io::Result<()> {
+    let (store, aside) = (store::History::path(data), data.join(DAMAGED_STORE));
+    if store.exists() {
+        remove(&aside)?;
+        fs::rename(&store, &aside)?;
+        info!(path = %aside.display(), "the damaged history store stays there until all epochs are fetched again");
+    }
+    remove(&data.join(DAMAGE_MARKER))
+}

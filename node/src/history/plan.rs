@@ -1,0 +1,120 @@
+//! Who holds an epoch, and from whom to fetch it. Pure.
+
+use fairpost_api::v1::{Holding, HoldingState};
+use fairpost_proto::trust::Trust;
+
+use crate::store::{Completeness, EpochState};
+
+/// For each of these members, whether it holds the epoch. A copy with fewer verdicts than more than `faults` others
+/// have is still catching up, and no single member can make the others look so.
+pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = bool> {
+    let is_archived = |holding: &Holding| holding.state() == HoldingState::Archived;
+    holdings.iter().map(move |holding| {
+        let ahead = holdings.iter().filter(|other| is_archived(other) && other.verdicts > holding.verdicts);
+        holding.state() == HoldingState::InLedger || is_archived(holding) && ahead.count() <= faults
+    })
+}
+
+/// Whether a log of this size reaches as far as the next view says that the epoch had come.
+pub fn completeness(trust: &Trust, epoch: u32, log_size: u64) -> Completeness {
+    let next = trust.view_of(epoch.saturating_add(1)).and_then(|next| next.previous());
+    if next.is_none_or(|next| log_size >= next.log_size) {
+        Completeness::Complete
+    } else {
+        Completeness::Partial
+    }
+}
+
+/// A member to fetch from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Source {
+    /// Its place among the offers.
+    pub(super) place: usize,
+    /// What this member has once it has everything from there.
+    pub(super) completeness: Completeness,
+    /// Whether its entries may extend the own log.
+    pub(super) may_append: bool,
+    /// Whether its log takes the place of the own one if the two differ.
+    pub(super) may_replace: bool,
+}
+
+/// The offers that have more of the epoch than `own`, the best first. Each offer is of another member.
+pub(super) fn sources(trust: &Trust, own: &EpochState, offers: &[&Holding]) -> Vec<Source> {
+    let faults = trust.view().quorum().f();
+    let archived = || offers.iter().filter(|offer| offer.state() == HoldingState::Archived);
+    let log = |offer: &Holding| (offer.has_log, offer.sequence, offer.log_root.clone());
+    // At least one of them is honest.
+    let is_agreed =
+        |this: &(bool, u64, Vec<u8>)| archived().filter(|other| log(other) == *this).count() > faults;
+    let has_agreed_log = archived().any(|offer| offer.has_log && is_agreed(&log(offer)));
+    let is_own_agreed = is_agreed(&(true, own.sequence, own.log_root().as_bytes().to_vec()));
+    let mut sources = Vec::new();
+    for (place, offer) in offers.iter().enumerate() {
+        let is_agreed = is_agreed(&log(offer));
+        let completeness = match offer.state() {
+            HoldingState::Archived if is_agreed || !offer.has_log && offer.verdicts > 0 => {
+                Completeness::Complete
+            }
+            HoldingState::Archived => completeness(trust, offer.epoch, offer.log_size),
+            HoldingState::Partial => Completeness::Partial,
+            _ => continue,
+        };
+        let may_append = is_agreed || !has_agreed_log;
+        let has_more = offer.verdicts > own.verdicts || offer.proofs > own.proofs;
+        let brings_log = offer.has_log && own.origin.is_none();
+        if has_more || may_append && (completeness > own.completeness || brings_log) {
+            let completeness = if may_append { completeness } else { own.completeness };
+            let source = Source { place, completeness, may_append, may_replace: is_agreed && !is_own_agreed };
+            sources.push(((is_agreed, offer.has_log, completeness, offer.verdicts, offer.proofs), source));
+        }
+    }
+    sources.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
+    sources.into_iter().map(|(_, source)| source).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::World;
+
+    fn offer(state: HoldingState, root: u8, verdicts: u64) -> Holding {
+        let (log_root, state) = (vec![root; 32], state.into());
+        Holding {
+            state,
+            has_log: true,
+            sequence: 9,
+            log_root,
+            verdicts,
+            proofs: verdicts,
+            ..Holding::default()
+        }
+    }
+
+    #[test]
+    fn an_agreed_log_precedes_a_larger_promise() {
+        let (honest, boastful) = (offer(HoldingState::Archived, 1, 5), offer(HoldingState::Archived, 2, 99));
+        let found = sources(&World::new().trust(), &EpochState::default(), &[&boastful, &honest, &honest]);
+        assert_eq!(found.iter().map(|source| source.place).collect::<Vec<_>>(), [1, 2, 0]);
+        let lone = found[2];
+        assert!(!lone.may_append && !lone.may_replace && lone.completeness == Completeness::Unfinished);
+    }
+
+    #[test]
+    fn the_last_copy_is_fetched_alone() {
+        let (trust, own) = (World::new().trust(), EpochState::default());
+        let (none, ledger) = (offer(HoldingState::Missing, 0, 0), offer(HoldingState::InLedger, 0, 0));
+        for (state, completeness) in
+            [(HoldingState::Archived, Completeness::Complete), (HoldingState::Partial, Completeness::Partial)]
+        {
+            let found = sources(&trust, &own, &[&none, &ledger, &offer(state, 1, 5)]);
+            assert_eq!(found, [Source { place: 2, completeness, may_append: true, may_replace: false }]);
+        }
+    }
+
+    #[test]
+    fn one_member_cannot_discount_the_other_copies() {
+        let [short, whole, boastful] = [4, 5, 99].map(|verdicts| offer(HoldingState::Archived, 1, verdicts));
+        let counted: Vec<bool> = holders(&[&short, &whole, &whole, &boastful], 1).collect();
+        assert_eq!(counted, [false, true, true, true]);
+    }
+}

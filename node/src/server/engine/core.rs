@@ -1,0 +1,285 @@
+//! The parts of an engine that decide: Raft's log, the ledger's state machine, the witness, and the way of a request.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ed25519_dalek::VerifyingKey;
+use fairpost_proto::chain;
+use fairpost_proto::ids::ClusterId;
+use fairpost_proto::view::View;
+use tokio::sync::watch;
+use tracing::warn;
+
+use super::{Setting, Tasks};
+use crate::api::raft::{RaftTransport, connections};
+use crate::ceremony::Paths;
+use crate::consensus::{self, Electorate, purge, sequencer};
+use crate::contact::Contact;
+use crate::contact::leader_probes::{self, Trials};
+use crate::epochs::known::{Begun, Files};
+use crate::host::clock;
+use crate::keys::{Held, KeySource};
+use crate::ledger::{End, Stage};
+use crate::machine::{self, LedgerMachine};
+use crate::members::{MemberClients, Members};
+use crate::recovery::fork::heads::Heads;
+use crate::recovery::healing::Waiting;
+use crate::recovery::{era, fork, healing, retention};
+use crate::server::Error;
+use crate::server::options::raft_options;
+use crate::server::seen::Unvoted;
+use crate::witness::collect::Collector;
+use crate::witness::records::SigningState;
+use crate::witness::{self, Signs, blame, combine, copies, rounds};
+
+/// How many entries without a certificate the witness keeps in memory: a few kilobytes each.
+const INCOMPLETE: usize = 4096;
+
+pub(super) struct Core {
+    pub(super) contact: Contact,
+    pub(super) log: consensus::LogStore,
+    pub(super) copies: copies::Handle,
+    pub(super) heads: Heads,
+    pub(super) healing: healing::Handle,
+    /// How this epoch has begun, and the next one, as far as they have.
+    pub(super) begun: Option<Begun>,
+    pub(super) next: Option<Begun>,
+    pub(super) has_share: bool,
+}
+
+/// Raft's log and the witness store, after what the last run has planned for them.
+struct Stores {
+    log: consensus::LogStore,
+    witness: witness::store::Store,
+    signing: SigningState,
+    era: Option<fairpost_proto::era::Beginning>,
+}
+
+pub(super) async fn start(
+    setting: &Setting<'_>,
+    mut share: Box<dyn KeySource + Sync>,
+    tasks: &mut Tasks,
+) -> Result<Core, Error> {
+    let Setting { host, trust, index, disks, signals, .. } = *setting;
+    let (view, ledger, identity) = (Arc::new(trust.view().clone()), &disks.ledger, &host.succession.identity);
+    let has_share = share.held() != Held::Nothing;
+    let (begun, next) = restore_tenure(setting)?;
+    let Stores { log, witness: witness_store, signing, era } =
+        Box::pin(recover(setting, share.as_mut())).await?;
+    let (blaming, blame) = blame::Service::open(
+        blame::Options { trust: Arc::clone(trust), clock: clock::now },
+        witness_store.clone(),
+    )?;
+    let peers = MemberClients::start(&view, index, &host.credentials)?;
+    let members = Arc::clone(&peers) as Arc<dyn Members>;
+    let machine = LedgerMachine::new(Arc::clone(&view), ledger.clone(), Arc::clone(&members));
+    let machine = machine.ending(machine::Ends::new(witness_store.clone(), log.clone()));
+    let machine = machine.agreeing(era.as_ref().map(era::agreed).transpose().map_err(era::Error::from)?);
+    let strange = machine.strange();
+    let raft = Box::pin(start_raft(setting, &log, machine, &peers)).await?;
+
+    let options = witness::actor::Options {
+        view: Arc::clone(&view),
+        index,
+        identity: Arc::clone(identity),
+        share,
+        ledger: ledger.clone(),
+        log: Arc::new(log.clone()),
+        members: Arc::clone(&members),
+        blame,
+        signs: Signs::new(raft.watch_contradicted(), strange),
+        back: signals.truncates.clone(),
+        clock: clock::now,
+        incomplete: INCOMPLETE,
+    };
+    let (witnessing, witness) = witness::actor::Actor::new(options, witness_store.clone(), signing);
+    let blame = witness.blame().clone();
+    raft.tell_of_two(Arc::new(move |both| blame.entries(both)));
+    peers.answer_to(witness.clone());
+    witness::actor::announce(&witness);
+    tasks.spawn_vital("the witness failed", witnessing.run(tasks.halted()));
+    tasks.spawn_vital("what is blamed can't be kept", blaming.run(tasks.halted()));
+    tasks.spawn(watch_convicted(witness.blame().watch_convicted(), raft.clone()));
+    let (contact, copies) = start_contact(setting, &view, (raft.clone(), peers, witness.clone()), tasks);
+
+    let needed = Arc::new(Unvoted { witness: witness.clone(), ledger: ledger.clone() });
+    tasks.spawn(purge::Service::new(purge::Options { consensus: raft.clone(), needed }).run(tasks.halted()));
+    let retaining =
+        retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
+    tasks.spawn(retaining.run(tasks.halted()));
+    let handing_in = fork::hand_in(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
+    tasks.spawn_vital("what was left can't be handed in", handing_in);
+    let heads = Heads {
+        view: Arc::clone(&view),
+        ledger: ledger.clone(),
+        log: log.clone(),
+        blame: witness.blame().clone(),
+    };
+    tasks.spawn(heads.clone().show(index, Arc::clone(&members)));
+    let healing = healing::Handle::new(healing::Options {
+        view,
+        index,
+        identity: Arc::clone(identity),
+        ledger: ledger.clone(),
+        log: log.clone(),
+        witness,
+        consensus: raft,
+        members,
+        waiting: contact.waiting.clone(),
+        beginning: era,
+        begins: signals.begins_era.clone(),
+    });
+    tasks.spawn(healing.clone().run(tasks.halted()));
+    Ok(Core { contact, log, copies, heads, healing, begun, next, has_share })
+}
+
+/// Tells the ledger which exchanges are this epoch's. Returns how this epoch and the next have begun.
+fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<Begun>, Option<Begun>), Error> {
+    let (files, trust, tenure) =
+        (Files::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
+    let (own, next) = (files.own()?, files.next()?);
+    if let Some(successor) = files.successor(trust)? {
+        tenure.end(End { with: successor.from, is_agreed: false });
+    }
+    if let Some(next) = &next {
+        tenure.end(End { with: next.from, is_agreed: true });
+    }
+    if let Some(claims) = files.claims()? {
+        tenure.reach(Stage::Closed(Arc::new(claims)));
+    }
+    if let Some(own) = &own {
+        let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
+        tenure.begin(own.from, before.unwrap_or(trust.view()).quorum().q());
+        let members = before.filter(|_| !own.is_after_loss()).map_or(0, |before| before.members().len());
+        for member in (0..).take(members) {
+            if let Some(claims) = files.claims_before(member)? {
+                tenure.hear(member, claims);
+            }
+        }
+    }
+    Ok((own, next))
+}
+
+async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Stores, Error> {
+    let Setting { host, config, trust, disks, .. } = *setting;
+    let (view, ledger, identity) = (trust.view(), &disks.ledger, &host.succession.identity);
+    let clock = Arc::new(clock::now);
+    let log =
+        consensus::LogStore::open(disks.log.clone(), disks.log_writer.clone(), clock, config.log.keep())?;
+    let (witness, signing) =
+        witness::store::Store::open(disks.witness.clone(), disks.witness_writer.clone(), share).await?;
+    // Where this node alone elects, nobody else can have had a vote that it has forgotten.
+    if view.quorum().majority() > 1
+        && log.is_new()?
+        && has_worked(&signing, witness.number()?, &Paths::new(config), &identity.verifying_key())
+    {
+        log.forget().await?;
+    }
+    // Whatever has become of its share since.
+    if witness.rolled_back()?.is_some() {
+        log.set_back();
+    }
+    let voters = Electorate::new(view, Arc::clone(identity)).members();
+    let era = era::resume(&era::Parts { view, ledger, log: &log, witness: &witness, voters }).await?;
+    if let Some(to) = fork::planned(ledger, &log, &witness).await? {
+        let entries = fork::go_back(to, view, ledger, &log, &witness).await?;
+        warn!(to, entries, "has gone back: the others' entries take the place of those that were cut off");
+    }
+    Ok(Stores { log, witness, signing, era })
+}
+
+async fn start_raft(
+    setting: &Setting<'_>,
+    log: &consensus::LogStore,
+    machine: LedgerMachine,
+    peers: &MemberClients,
+) -> Result<consensus::Handle, Error> {
+    let (host, view) = (setting.host, setting.trust.view());
+    let electorate = Electorate::new(view, Arc::clone(&host.succession.identity));
+    let voters = electorate.members();
+    let transport = RaftTransport::new(raft_group(view), peers.consensus())
+        .for_epoch(view.epoch())
+        .with_snapshots_over(connections(view.members(), &host.credentials)?);
+    let options = raft_options(setting.index, setting.config, view.quorum(), view.parameters().skew);
+    let raft = consensus::start(options, electorate, log.clone(), Arc::new(machine), transport).await?;
+    if raft.recovering().is_none() && !log.is_set_back() {
+        raft.initialize(voters).await?;
+    }
+    Ok(raft)
+}
+
+/// Starts what takes a request from its admission to its token.
+fn start_contact(
+    setting: &Setting<'_>,
+    view: &Arc<View>,
+    (consensus, peers, witness): (consensus::Handle, Arc<MemberClients>, witness::Handle),
+    tasks: &mut Tasks,
+) -> (Contact, copies::Handle) {
+    let Setting { host, config, index, disks, .. } = *setting;
+    let (ledger, members) = (&disks.ledger, Arc::clone(&peers) as Arc<dyn Members>);
+    let (sequencing, sequencer) = sequencer::Service::new(sequencer::Options {
+        view: Arc::clone(view),
+        identity: Arc::clone(&host.succession.identity),
+        ledger: ledger.clone(),
+        raft: consensus.clone(),
+        batch: config.limits.batch,
+        certified: witness.watch_certified(),
+    });
+    let (combining, combiner) = combine::Service::new(Arc::clone(view));
+    let (copying, copies) = copies::Service::new(
+        Arc::clone(view),
+        index,
+        ledger.clone(),
+        witness.blame().clone(),
+        Arc::clone(&members),
+    );
+    let collector = Collector::new(witness.clone(), combiner, copies.clone(), Arc::clone(&members));
+    let (stuck, reports) = rounds::reports();
+    tasks.spawn(sequencing.run());
+    tasks.spawn(combining.run());
+    tasks.spawn(copying.run(collector.clone(), witness.clone(), tasks.halted()));
+    tasks.spawn(leader_probes::pass_on(consensus.clone(), Arc::clone(&peers)));
+    let contact = Contact {
+        view: Arc::clone(view),
+        ledger: ledger.clone(),
+        consensus,
+        sequencer,
+        peers,
+        witness: witness.clone(),
+        collector: collector.clone(),
+        rounds: stuck,
+        trials: Trials::default(),
+        drain: host.drain.clone(),
+        space: disks.space.clone(),
+        waiting: Waiting::default(),
+    };
+    let options = rounds::Options { witness, collector, members, lead: Arc::new(contact.clone()) };
+    tasks.spawn(rounds::Service::new(options, reports).run(tasks.halted()));
+    (contact, copies)
+}
+
+/// The id of this view's Raft: no message of one epoch is taken for one of another.
+pub(super) fn raft_group(view: &View) -> ClusterId {
+    if view.epoch() == 0 { view.cluster() } else { ClusterId::new(*view.digest().as_bytes()) }
+}
+
+/// Whether this node has taken part in the cluster before, so that it had a log: it has signed something, or had a
+/// share that it could sign with.
+fn has_worked(signing: &SigningState, signed: u64, made: &Paths, identity: &VerifyingKey) -> bool {
+    signed > 0
+        || match signing {
+            SigningState::Lost { .. } | SigningState::Damaged { .. } => true,
+            // One whose whole state is lost took the transcript from the others, and has no share any more.
+            SigningState::NoShare => made.had_share(chain::key_id(identity)),
+            _ => false,
+        }
+}
+
+async fn watch_convicted(mut convicted: watch::Receiver<BTreeSet<u16>>, raft: consensus::Handle) {
+    loop {
+        raft.convict(convicted.borrow_and_update().iter().map(|member| u64::from(*member)).collect());
+        if convicted.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! What all epochs of a member share, and the gRPC server in front of them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairpost_api::limits;
+use fairpost_api::tls::Credentials;
+use fairpost_api::v1::admin_server::AdminServer;
+use fairpost_api::v1::audit_server::AuditServer;
+use fairpost_api::v1::ceremony_server::CeremonyServer;
+use fairpost_api::v1::cluster_server::ClusterServer;
+use fairpost_api::v1::consensus_server::ConsensusServer;
+use fairpost_api::v1::epochs_server::EpochsServer;
+use fairpost_api::v1::exchange_server::ExchangeServer;
+use fairpost_api::v1::history_server::HistoryServer;
+use fairpost_api::v1::peer_server::PeerServer;
+use fairpost_api::v1::tokens_server::TokensServer;
+use fairpost_proto::chain::key_id;
+use fairpost_proto::trust::Trust;
+use futures::future::BoxFuture;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::service::Routes;
+use tonic_health::server::HealthReporter;
+
+use super::Error;
+use super::files::{load_identity, load_trust, read_identity};
+use super::listeners::bind;
+use super::options::{incoming, server};
+use crate::api::admission::Admission;
+use crate::api::admission::layer::Arrivals;
+use crate::api::audit::AuditService;
+use crate::api::auth::Gate;
+use crate::api::calls::Calls;
+use crate::api::cluster::ClusterService;
+use crate::api::engines::Engines;
+use crate::api::epochs::EpochService;
+use crate::api::exchange::router::ExchangeRouter;
+use crate::api::history::HistoryService;
+use crate::config::Config;
+use crate::epochs::joining::{self, Due};
+use crate::epochs::known::at_own_epoch;
+use crate::epochs::successor::Succession;
+use crate::history;
+use crate::host::drain::Drain;
+use crate::host::notify::Manager;
+use crate::keys::{TlsFile, load_credentials};
+use crate::store::Memory;
+use crate::telemetry::{self, health};
+
+pub(super) struct Host {
+    /// Has the member's configuration and identity.
+    pub(super) succession: Arc<Succession>,
+    pub(super) credentials: Credentials,
+    pub(super) tls: TlsFile,
+    pub(super) memory: Memory,
+    pub(super) admission: Arc<Admission>,
+    pub(super) drain: Drain,
+    /// Admits the members of all engines here, and the operators of the newest view.
+    pub(super) gate: Gate,
+    pub(super) engines: Engines,
+    pub(super) history: history::Handle,
+    pub(super) newest: watch::Receiver<Arc<Trust>>,
+    pub(super) manager: Manager,
+    pub(super) shown: telemetry::Handle,
+    pub(super) reporter: HealthReporter,
+    pub(super) started: Instant,
+    listeners: mpsc::UnboundedSender<TcpListener>,
+    /// What the server is built from, until it is.
+    unserved: Option<(mpsc::UnboundedReceiver<TcpListener>, Routes)>,
+}
+
+impl Host {
+    /// Reads who the member is, takes its port and opens its history. Nothing is served yet.
+    pub(super) async fn open(
+        config: Config,
+        manager: Manager,
+        shown: telemetry::Handle,
+        started: Instant,
+    ) -> Result<Self, Error> {
+        let (trust, identity) = match joining::due(&config)? {
+            Due::Change(trust) => (trust, Arc::new(read_identity(&config.identity)?)),
+            Due::Epoch(trust, change) => {
+                (trust, load_identity(&config, change.change().next().members(), &config.proposal)?.1)
+            }
+            Due::Nothing => {
+                let trust = load_trust(&config)?;
+                let own = at_own_epoch(&config.data, trust.clone())?;
+                (trust, load_identity(&config, own.view().members(), &config.trust)?.1)
+            }
+        };
+        let credentials = load_credentials(&config.tls, &config.name, &identity.verifying_key())?;
+        let listener = bind(config.listen)?;
+        let (gate, memory) = (Gate::new(trust.view()), Memory::default());
+        let (learns, newest) = watch::channel(Arc::new(trust));
+        let history = history::Handle::open(history::Options {
+            data: config.data.clone(),
+            memory: memory.clone(),
+            key: key_id(&identity.verifying_key()),
+            credentials: credentials.clone(),
+            newest: learns,
+        })?;
+        let (reporter, health) = health::reporter().await;
+        let (listeners, accepted) = mpsc::unbounded_channel();
+        let _ = listeners.send(listener);
+        let succession = Arc::new(Succession::new(config.clone(), Arc::clone(&identity)));
+        succession.ports.lock().insert(config.listen.port());
+        Ok(Self {
+            succession,
+            tls: TlsFile::new(&config, identity.verifying_key(), credentials.clone()),
+            credentials,
+            memory,
+            admission: Admission::new(&config.limits),
+            drain: Drain::default(),
+            gate,
+            engines: Engines::default(),
+            history,
+            newest,
+            manager,
+            shown,
+            reporter,
+            started,
+            listeners,
+            unserved: Some((accepted, Routes::new(health.max_decoding_message_size(limits::QUESTION)))),
+        })
+    }
+
+    pub(super) fn config(&self) -> &Config {
+        &self.succession.config
+    }
+
+    /// Listens at this address too, unless it does already.
+    pub(super) fn listen(&self, address: SocketAddr) -> Result<(), Error> {
+        let mut ports = self.succession.ports.lock();
+        if !ports.contains(&address.port()) {
+            let _ = self.listeners.send(bind(address)?);
+            ports.insert(address.port());
+        }
+        Ok(())
+    }
+
+    /// The server, which ends gracefully once `halted`. The tasks that go with it are added to `tasks`.
+    pub(super) fn serve(
+        &mut self,
+        halted: &watch::Receiver<bool>,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<BoxFuture<'static, Result<(), tonic::transport::Error>>, Error> {
+        let (listeners, routes) =
+            self.unserved.take().ok_or_else(|| Error::Fatal("it serves already".into()))?;
+        let limits = &self.config().limits;
+        let incoming =
+            incoming(UnboundedReceiverStream::new(listeners), &self.credentials, limits, &self.gate)?;
+        let arrivals = Arrivals::new(Arc::clone(&self.admission), self.gate.clone(), limits);
+        tasks.spawn(self.tls.clone().reload_on_hangup());
+        tasks.spawn(crate::api::metrics::sample(
+            incoming.connections(),
+            arrivals.clone(),
+            Arc::clone(&self.admission),
+        ));
+        let router = server(limits)
+            .layer(Calls::new(&[fairpost_api::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET]))
+            .layer(arrivals)
+            .add_routes(self.add_services(with_reflection(routes)?, halted));
+        let mut halted = halted.clone();
+        let ends = async move { crate::host::halt::halted(&mut halted).await };
+        Ok(Box::pin(router.serve_with_incoming_shutdown(incoming, ends)))
+    }
+
+    fn add_services(&self, routes: Routes, halted: &watch::Receiver<bool>) -> Routes {
+        let (config, gate, engines, history) = (self.config(), &self.gate, &self.engines, &self.history);
+        let exchange = ExchangeRouter {
+            engines: engines.clone(),
+            history: history.clone(),
+            admission: Arc::clone(&self.admission),
+            limit: Duration::from_millis(config.limits.request_millis),
+        };
+        let epochs = EpochService {
+            gate: gate.clone(),
+            engines: engines.clone(),
+            succession: Arc::clone(&self.succession),
+            history: history.clone(),
+        };
+        let cluster = ClusterService {
+            name: config.name.clone(),
+            trust: self.newest.clone(),
+            engines: engines.clone(),
+        };
+        let audit = AuditService::new(gate.clone(), engines.clone(), history.clone(), halted.clone());
+        let history = HistoryService::new(gate.clone(), history.clone(), halted.clone());
+        routes
+            .add_service(ExchangeServer::new(exchange).max_decoding_message_size(limits::PARTY_REQUEST))
+            .add_service(ClusterServer::new(cluster).max_decoding_message_size(limits::QUESTION))
+            .add_service(AuditServer::new(audit))
+            .add_service(HistoryServer::new(history).max_decoding_message_size(limits::QUESTION))
+            .add_service(
+                EpochsServer::new(epochs)
+                    .max_decoding_message_size(limits::CONSENSUS)
+                    .max_encoding_message_size(limits::CONSENSUS),
+            )
+            .add_service(engines.service::<AdminServer<()>>())
+            .add_service(engines.service::<CeremonyServer<()>>())
+            .add_service(engines.service::<ConsensusServer<()>>())
+            .add_service(engines.service::<PeerServer<()>>())
+            .add_service(engines.service::<TokensServer<()>>())
+    }
+}
+
+fn with_reflection(routes: Routes) -> Result<Routes, Error> {
+    let described = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(fairpost_api::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let not_set_up = |error| Error::Fatal(format!("reflection can't be set up: {error}"));
+    let reflection = described().build_v1().map_err(not_set_up)?;
+    // Python's client, among others, knows reflection only by its older name.
+    let older = described().build_v1alpha().map_err(not_set_up)?;
+    Ok(routes
+        .add_service(reflection.max_decoding_message_size(limits::QUESTION))
+        .add_service(older.max_decoding_message_size(limits::QUESTION)))
+}

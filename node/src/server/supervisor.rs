@@ -1,0 +1,417 @@
+//! Starts an engine for each of a member's epochs that needs one, and stops them.
+//!
+//! # Guarantees
+//!
+//! - Probes, metrics and the service manager describe the newest epoch, from when it is ready.
+//! - Only a failure of the newest epoch that has begun ends the process (e2e test `a_damaged_old_epoch_stops_nothing`).
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::{BoxFuture, FutureExt as _, join_all, select_all};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{error, info, warn};
+
+use super::engine::Engine;
+use super::host::Host;
+use super::{DRAIN, Error, Stopped};
+use crate::api::auth::Gate;
+use crate::api::engines::Pending;
+use crate::config::Config;
+use crate::epochs::joining::{self, Due, Joining};
+use crate::epochs::known::Files;
+use crate::epochs::layout;
+use crate::history::LocalEpoch;
+use crate::keys::Passphrase;
+use crate::telemetry::Life;
+
+/// How long the last answers may take to go out. Some calls never end by themselves, such as a watch of the health.
+const CLOSE: Duration = Duration::from_secs(1);
+/// How often it is looked what is due, while there is more than one epoch here.
+const TICK: Duration = Duration::from_millis(250);
+/// How long the epoch before may stand for a new one that does not become ready.
+const PROMOTION: Duration = Duration::from_secs(5);
+/// How long to wait before an epoch that has failed is started again.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// One epoch of this member.
+pub(super) struct Slot {
+    /// Of a member that has not joined yet, 0.
+    pub(super) epoch: u32,
+    pub(super) config: Config,
+    /// None for the member's first epoch.
+    pub(super) directory: Option<PathBuf>,
+    pub(super) state: State,
+}
+
+pub(super) enum State {
+    /// To be started at this time.
+    Due(Instant),
+    Pending(Pending),
+    Running(Box<Engine>),
+    /// It needs no engine any more.
+    Retired,
+}
+
+impl Slot {
+    pub(super) fn engine(&self) -> Option<&Engine> {
+        if let State::Running(engine) = &self.state { Some(engine) } else { None }
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.directory.is_none() || self.config.trust.exists()
+    }
+
+    /// Returns when its engine has ended, or what it was waiting for is there.
+    async fn changed(&self) {
+        match &self.state {
+            State::Running(engine) => engine.ended().await,
+            State::Pending(waiting) => drop(waiting.done.subscribe().wait_for(|done| *done).await),
+            State::Due(_) | State::Retired => pending().await,
+        }
+    }
+}
+
+pub(super) struct Supervisor {
+    pub(super) host: Host,
+    /// By epoch. The member's first has the key 0, whichever epoch it is.
+    pub(super) slots: BTreeMap<u32, Slot>,
+}
+
+impl Supervisor {
+    pub(super) const fn new(host: Host) -> Self {
+        Self { host, slots: BTreeMap::new() }
+    }
+
+    pub(super) async fn run(mut self, mut stop: BoxFuture<'static, ()>) -> Result<Stopped, Error> {
+        self.find_first()?;
+        self.find_later();
+        if self.slots.is_empty() {
+            return Err(Error::Fatal(
+                "its first epoch has retired, and its data directory has no later one".into(),
+            ));
+        }
+        // Before anything is served: connections wait meanwhile, where calls would be refused.
+        self.start_due().await?;
+        self.follow_trust();
+        self.note_destroyed_shares()?;
+        let (halt, mut tasks) = (watch::Sender::new(false), JoinSet::new());
+        let mut serving = tokio::spawn(self.host.serve(&halt.subscribe(), &mut tasks)?);
+        let mut history = tokio::spawn(self.host.history.clone().run());
+        let (config, cluster) = (self.host.config(), self.host.history.trust().cluster());
+        info!(name = config.name, address = %config.listen, %cluster, "serving");
+        self.host.manager.ready();
+
+        let (succession, mut newest) = (Arc::clone(&self.host.succession), self.host.newest.clone());
+        let ended = loop {
+            let has_several = self.slots.len() > 1;
+            let changed = tokio::select! {
+                () = &mut stop => break self.drain().await,
+                served = &mut serving => break Err(match served {
+                    Ok(Err(error)) => error.into(),
+                    _ => Error::Fatal("the gRPC server has ended".into()),
+                }),
+                _ = &mut history => break Ok(Stopped::ToReplaceHistory),
+                key = self.changed() => Some(key),
+                () = succession.changed.notified() => {
+                    self.find_later();
+                    None
+                }
+                _ = newest.changed() => None,
+                () = sleep(TICK), if has_several => None,
+            };
+            match Box::pin(self.step(changed)).await {
+                Ok(true) => {}
+                ended => break ended.map(|_| Stopped::Asked),
+            }
+        };
+        self.host.shown.is(Life::Stopping);
+        history.abort();
+        self.engines().for_each(Engine::halt);
+        halt.send_replace(true);
+        if !serving.is_finished() && timeout(CLOSE, &mut serving).await.is_err() {
+            info!("calls still open are cut off");
+            serving.abort();
+        }
+        Box::pin(self.close(ended)).await
+    }
+
+    /// The key of the first slot that needs attention. There is always a slot.
+    async fn changed(&self) -> u32 {
+        select_all(self.slots.iter().map(|(key, slot)| Box::pin(slot.changed().map(|()| *key)))).await.0
+    }
+
+    pub(super) fn engines(&self) -> impl DoubleEndedIterator<Item = &Engine> {
+        self.slots.values().filter_map(Slot::engine)
+    }
+
+    /// Does what is due; `changed` is the slot that has woken it. Returns whether the process goes on.
+    async fn step(&mut self, changed: Option<u32>) -> Result<bool, Error> {
+        let is_newest = changed.is_some_and(|key| self.is_vital(key));
+        if let Some((key, slot)) = changed.and_then(|key| Some((key, self.slots.get_mut(&key)?))) {
+            if let State::Running(engine) = &mut slot.state {
+                engine.prepare_restart().await;
+                if is_newest || engine.wants_restart() {
+                    return Ok(false);
+                }
+                self.stop_engine(key, State::Due(Instant::now() + RETRY)).await;
+            } else {
+                let joining = self.host.engines.pending().and_then(|pending| pending.joining);
+                self.start(key, joining.and_then(|joining| joining.take_passphrase())).await?;
+            }
+        }
+        self.start_due().await?;
+        self.follow_trust();
+        self.promote();
+        if let Err(error) = Box::pin(self.retire_oldest()).await {
+            warn!(%error, "an epoch has not retired");
+        }
+        Ok(true)
+    }
+
+    /// Whether the process can't go on without this slot: no later epoch has begun here.
+    fn is_vital(&self, key: u32) -> bool {
+        self.slots.iter().rfind(|(_, slot)| slot.has_begun()).is_some_and(|(newest, _)| *newest == key)
+    }
+
+    fn find_first(&mut self) -> Result<(), Error> {
+        let config = self.host.config().clone();
+        let ports = layout::former_ports(&config.data)
+            .into_iter()
+            .map(|port| SocketAddr::new(config.listen.ip(), port));
+        for address in ports.chain(config.former_listen.iter().copied()) {
+            self.listen_as_before(address);
+        }
+        let files = Files::new(&config.data);
+        let epoch = files.own()?.map_or(0, |own| own.trust.view().epoch());
+        // Nothing is left of it, unless a crash has come between.
+        if !files.is_archived() || layout::has_databases(&config.data) {
+            self.add(0, epoch, config, None);
+        }
+        Ok(())
+    }
+
+    /// A former port that is taken is no reason for a member to stay away.
+    fn listen_as_before(&self, address: SocketAddr) {
+        if let Err(error) = self.host.listen(address) {
+            warn!(%error, "clients with an old trust file will not find this server");
+        }
+    }
+
+    /// Brings the slots into line with the directories of later epochs.
+    fn find_later(&mut self) {
+        let found = layout::later_epochs(&self.host.config().data);
+        let pending = self.host.engines.pending().and_then(|pending| pending.joining);
+        let known = self.slots.len();
+        self.slots.retain(|key, slot| {
+            let is_same = |joining: &Joining| {
+                joining::change_of(&slot.config) == Some(joining.change().change().digest())
+            };
+            let is_pending = matches!(slot.state, State::Pending(_));
+            let is_there = found.iter().any(|(epoch, _)| epoch == key);
+            slot.has_begun() || is_there && is_pending && pending.as_ref().is_some_and(is_same)
+        });
+        if self.slots.len() < known {
+            self.set_pending(None);
+        }
+        for (epoch, directory) in found {
+            if self.slots.contains_key(&epoch) {
+                continue;
+            }
+            let before = self.slots.range(..epoch).next_back().map(|(_, slot)| &slot.config);
+            let share = &before.unwrap_or(self.host.config()).share;
+            match self.host.succession.config_of(&directory, &self.host.history.trust(), share) {
+                Ok(config) => self.add(epoch, epoch, config, Some(directory)),
+                Err(error) => error!(epoch, %error, "the directory of an epoch can't be used"),
+            }
+        }
+    }
+
+    fn add(&mut self, key: u32, epoch: u32, config: Config, directory: Option<PathBuf>) {
+        self.host.history.add_archive(&config.data, epoch);
+        let state = if Files::new(&config.data).needs_engine() {
+            State::Due(Instant::now())
+        } else {
+            self.listen_as_before(config.listen);
+            State::Retired
+        };
+        self.slots.insert(key, Slot { epoch, config, directory, state });
+    }
+
+    /// The newest first: it is what clients wait for.
+    async fn start_due(&mut self) -> Result<(), Error> {
+        let is_due = |slot: &Slot| matches!(slot.state, State::Due(time) if time <= Instant::now());
+        let due: Vec<u32> =
+            self.slots.iter().rev().filter(|(_, slot)| is_due(slot)).map(|(key, _)| *key).collect();
+        for key in due {
+            self.start(key, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn start(&mut self, key: u32, passphrase: Option<Passphrase>) -> Result<(), Error> {
+        let Some(slot) = self.slots.get(&key) else { return Ok(()) };
+        let (was_pending, config) = (matches!(slot.state, State::Pending(_)), slot.config.clone());
+        let state = match Box::pin(self.open(config, passphrase)).await {
+            Ok(state) => state,
+            Err(error) if self.is_vital(key) => return Err(error),
+            Err(error) => {
+                error!(%error, "an epoch other than the current one does not start");
+                State::Due(Instant::now() + RETRY)
+            }
+        };
+        match &state {
+            State::Pending(pending) => self.set_pending(Some(pending.clone())),
+            _ if was_pending => self.set_pending(None),
+            _ => {}
+        }
+        if let Some(slot) = self.slots.get_mut(&key) {
+            slot.state = state;
+            slot.epoch = slot.engine().map_or(slot.epoch, Engine::epoch);
+        }
+        self.promote();
+        Ok(())
+    }
+
+    async fn open(&self, config: Config, passphrase: Option<Passphrase>) -> Result<State, Error> {
+        let host = &self.host;
+        host.listen(config.listen)?;
+        let (gate, joining, waits) = match joining::due(&config)? {
+            Due::Nothing => {
+                let engine = Box::pin(Engine::start(host, config, passphrase)).await?;
+                self.publish(&engine);
+                return Ok(State::Running(Box::new(engine)));
+            }
+            Due::Change(_) => (
+                host.gate.clone(),
+                None,
+                "waiting for the change by which it joins: `fairpostctl change apply` brings it",
+            ),
+            Due::Epoch(trust, change) => (
+                Gate::of_change(trust.view(), change.change().next()),
+                Some(Joining::new(&config, trust, change, Arc::clone(&host.succession.identity))?),
+                "waiting for the next epoch: `fairpostctl change apply` brings it about",
+            ),
+        };
+        info!(waits);
+        if config.data == host.config().data {
+            host.shown.is(Life::Ceremony);
+            host.manager.status(waits);
+        }
+        Ok(State::Pending(Pending {
+            port: config.listen.port(),
+            gate,
+            joining,
+            done: watch::Sender::default(),
+        }))
+    }
+
+    fn publish(&self, engine: &Engine) {
+        let (host, serving) = (&self.host, &engine.serving);
+        host.history.learn(&Arc::clone(&serving.member.newest.borrow()));
+        serving.gate.admit(serving.contact.view.members(), host.history.trust().view());
+        host.history.add_engine(LocalEpoch {
+            name: engine.config.name.clone(),
+            view: Arc::clone(&serving.contact.view),
+            ledger: serving.contact.ledger.clone(),
+            witness: serving.contact.witness.clone(),
+            copies: serving.audit.copies.clone(),
+            hand_over: serving.member.hand_over.clone(),
+            files: serving.member.ending.files.clone(),
+        });
+        host.engines.add(Arc::clone(serving));
+    }
+
+    fn set_pending(&self, pending: Option<Pending>) {
+        *self.host.succession.joining.lock() = pending.as_ref().and_then(|pending| pending.joining.clone());
+        self.host.engines.set_pending(pending);
+    }
+
+    /// Learns the newest view, and gives its operators, and only them, their rights on every engine.
+    fn follow_trust(&self) {
+        for engine in self.engines() {
+            self.host.history.learn(&Arc::clone(&engine.serving.member.newest.borrow()));
+        }
+        let trust = self.host.history.trust();
+        let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
+        let mut members = [trust.view().members(), before.map_or(&[], |view| view.members())].concat();
+        for engine in self.engines() {
+            let own = engine.serving.contact.view.members();
+            engine.serving.gate.admit(own, trust.view());
+            members.extend_from_slice(own);
+        }
+        if let Some(joining) = self.host.engines.pending().and_then(|pending| pending.joining) {
+            members.extend_from_slice(joining.change().change().next().members());
+        }
+        self.host.gate.admit(&members, trust.view());
+    }
+
+    /// All members begin an epoch at once, so the one before stands for it until it has elected its leader.
+    fn promote(&self) {
+        let Some(newest) = self.engines().next_back().filter(|newest| !newest.is_current()) else { return };
+        let current = self.engines().find(|engine| engine.is_current());
+        if current.is_none() || newest.own.health.not_ready().is_none() || newest.since.elapsed() > PROMOTION
+        {
+            current.inspect(|current| current.set_current(&self.host, false));
+            newest.set_current(&self.host, true);
+        }
+    }
+
+    /// Stops one engine while the others serve on. Returns once its files are closed, or that takes too long.
+    pub(super) async fn stop_engine(&mut self, key: u32, next: State) {
+        let before = self.slots.get_mut(&key).map(|slot| std::mem::replace(&mut slot.state, next));
+        let Some(State::Running(engine)) = before else { return };
+        let (epoch, directory) = (engine.epoch(), engine.directory());
+        engine.set_current(&self.host, false);
+        self.promote();
+        self.host.engines.remove(epoch);
+        self.host.history.remove_engine(epoch);
+        if let Err(error) = Box::pin(engine.close()).await {
+            error!(epoch, %error, "an epoch other than the current one has failed");
+        }
+        let closed = async {
+            while directory.strong_count() > 0 {
+                sleep(TICK / 10).await;
+            }
+        };
+        if timeout(DRAIN, closed).await.is_err() {
+            warn!(epoch, "the databases of a stopped epoch are still in use");
+        }
+    }
+
+    /// Lets requests that are under way finish, under another leader.
+    async fn drain(&self) -> Result<Stopped, Error> {
+        info!("asked to stop");
+        self.host.drain.stop();
+        let finished = async {
+            tokio::join!(join_all(self.engines().map(Engine::give_up_lead)), self.host.admission.finish())
+        };
+        if timeout(DRAIN, finished).await.is_err() {
+            info!("requests still under way are dropped");
+        }
+        Ok(Stopped::Asked)
+    }
+
+    /// Closes all engines. What an engine has ended for takes the place of having been asked.
+    async fn close(mut self, mut ended: Result<Stopped, Error>) -> Result<Stopped, Error> {
+        let vital = self.slots.keys().copied().find(|key| self.is_vital(*key));
+        for (key, slot) in std::mem::take(&mut self.slots) {
+            let State::Running(engine) = slot.state else { continue };
+            match Box::pin(engine.close()).await {
+                Err(error) if Some(key) != vital => {
+                    error!(%error, "an epoch other than the current one has failed")
+                }
+                closed if matches!(ended, Ok(Stopped::Asked)) || closed.is_err() => ended = closed,
+                _ => {}
+            }
+        }
+        info!("stopped");
+        ended
+    }
+}

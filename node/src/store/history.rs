@@ -1,0 +1,364 @@
+//! The history store: the evidence logs of all past epochs in one database, with an index by exchange.
+//!
+//! # Specification
+//!
+//! | column | key | value |
+//! |---|---|---|
+//! | `entries` | epoch, sequence | the entry, as in an evidence log |
+//! | `kept` | epoch, leaf index | statements and token, as in an evidence log |
+//! | `frontiers` | epoch, sequence | the log's right edge after every 256th entry |
+//! | `records` | epoch, time, exchange | a verdict that is not in this copy of the log |
+//! | `index` | exchange | where its verdict is |
+//! | `epochs` | epoch | [`EpochState`] |
+//!
+//! # Relies on
+//!
+//! Whoever writes has verified what it writes, or has it from this member's own ledger.
+//!
+//! # Guarantees
+//!
+//! - Every write is synced together with the epoch's state, so an import resumes after a crash where it was.
+//! - Copies of a log can be merged in any order, and no verdict is ever dropped (`merging_adds_tokens_and_votes`,
+//!   `a_diverging_log_loses_no_verdict`).
+
+mod import;
+mod retention;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fairpost_proto::cbor::{self, Reader};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log::{Entry, Kept, Record, Unparsed, VerdictRecord};
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
+use fairpost_proto::merkle::Frontier;
+use fairpost_proto::round::Acknowledgement;
+use fairpost_proto::threshold::Token;
+use fairpost_proto::trust::Trust;
+use parking_lot::{Mutex, RwLock};
+use serde::{Deserialize, Serialize};
+
+use super::{Column, Database, Durability, Error, Memory, Ops, Order, Sink as _};
+pub use import::Append;
+
+const ENTRIES: Column = Column::unfiltered("entries");
+const KEPT: Column = Column::unfiltered("kept");
+const FRONTIERS: Column = Column::unfiltered("frontiers");
+const RECORDS: Column = Column::unfiltered("records");
+const INDEX: Column = Column::new("index");
+const EPOCHS: Column = Column::unfiltered("epochs");
+
+/// A frontier has up to a kilobyte, so only some are stored, and the others computed from the leaves since.
+const FRONTIER_EVERY: u64 = 256;
+
+/// An entry, with what is kept of each of its leaves.
+#[derive(Clone, Debug)]
+pub struct LoggedEntry {
+    pub entry: Entry,
+    pub kept: Vec<KeptLeaf>,
+}
+
+/// A [`Kept`] whose token is not parsed: that takes longer than all the rest.
+#[derive(Clone, Debug)]
+pub struct KeptLeaf {
+    pub nro: Option<Vec<u8>>,
+    pub evidence: Option<Vec<u8>>,
+    pub dropped: Option<Timestamp>,
+    pub token: Option<[u8; Token::SIZE]>,
+    pub acknowledgements: Vec<Signed<Acknowledgement>>,
+}
+
+impl From<Kept> for KeptLeaf {
+    fn from(Kept { nro, evidence, dropped, token, acknowledgements, .. }: Kept) -> Self {
+        Self { nro, evidence, dropped, token: token.map(|token| token.to_bytes()), acknowledgements }
+    }
+}
+
+impl KeptLeaf {
+    /// Its record in an evidence log, for the leaf with this index.
+    pub fn to_bytes(&self, index: u64) -> Vec<u8> {
+        let Self { nro, evidence, dropped, token, acknowledgements } = self;
+        let (nro, evidence) = (nro.as_deref(), evidence.as_deref());
+        let token = token.as_ref().map(<[u8; Token::SIZE]>::as_slice);
+        Unparsed { index, nro, evidence, dropped: *dropped, token, acknowledgements }.to_bytes()
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {
+        let mut reader = Reader::new(bytes);
+        let mut map = reader.map()?;
+        for key in [0, 1] {
+            map.key(&mut reader, key)?;
+            reader.uint()?;
+        }
+        map.key(&mut reader, 2)?;
+        let nro = reader.bytes_or_null()?.map(<[u8]>::to_vec);
+        map.key(&mut reader, 3)?;
+        let evidence = reader.bytes_or_null()?.map(<[u8]>::to_vec);
+        map.key(&mut reader, 4)?;
+        let dropped = if reader.null() { None } else { Timestamp::from_millis(reader.uint()?) };
+        map.key(&mut reader, 5)?;
+        let token = reader.bytes_or_null()?.and_then(|token| token.try_into().ok());
+        map.key(&mut reader, 6)?;
+        let mut acknowledgements = Vec::new();
+        for _ in 0..reader.array("the acknowledgements", 64)? {
+            acknowledgements.extend(Signed::parse(reader.bytes()?).ok());
+        }
+        Ok(Self { nro, evidence, dropped, token, acknowledgements })
+    }
+
+    /// The verdict of the leaf at `place`, if it has a token; `quorum` is that of the epoch.
+    fn into_record(self, epoch: u32, entry: &Entry, place: usize, quorum: usize) -> Option<VerdictRecord> {
+        let Self { nro, evidence, dropped, token, .. } = self;
+        let (token, leaf) = (token?, *entry.leaves.get(place)?);
+        let certificate = entry.certificate(place, quorum).map(|certificate| certificate.to_bytes());
+        Some(VerdictRecord { epoch, leaf, nro, evidence, dropped, certificate, token })
+    }
+}
+
+/// How much of an epoch is here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Completeness {
+    /// No import has come to its end.
+    #[default]
+    Unfinished,
+    /// All of a backup that ends before the epoch did.
+    Partial,
+    Complete,
+}
+
+/// What the store has of one epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EpochState {
+    pub completeness: Completeness,
+    /// The member of the epoch whose ledger the log comes from; none without a log.
+    pub origin: Option<String>,
+    /// Sequence of the last entry.
+    pub sequence: u64,
+    pub log_size: u64,
+    log_root: [u8; 32],
+    /// Up to this entry every leaf has its token and its quorum certificate.
+    pub proved_until: u64,
+    /// How many exchanges have a token.
+    pub verdicts: u64,
+    /// How many of them have a quorum certificate.
+    pub proofs: u64,
+    /// How many of them are records outside the log.
+    pub records: u64,
+    /// The members of the epoch, by index, that are known to have erased their shares.
+    pub erased: BTreeSet<u16>,
+    retention: retention::Cursor,
+}
+
+impl EpochState {
+    pub fn log_root(&self) -> Digest {
+        if self.log_size == 0 { Frontier::new().root() } else { Digest::new(self.log_root) }
+    }
+}
+
+/// Where an exchange's verdict is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Location {
+    epoch: u32,
+    has_certificate: bool,
+    /// The leaf's place in its entry; none for a record.
+    place: Option<u16>,
+    /// The entry's sequence, or the record's time.
+    position: u64,
+}
+
+impl Location {
+    const BYTES: usize = 15;
+
+    fn to_bytes(self) -> Vec<u8> {
+        let (place, flag) = (self.place.unwrap_or(u16::MAX), [u8::from(self.has_certificate)]);
+        [&self.epoch.to_be_bytes()[..], &flag, &place.to_be_bytes(), &self.position.to_be_bytes()].concat()
+    }
+
+    const fn parse(&[e0, e1, e2, e3, flag, p0, p1, ref position @ ..]: &[u8; Self::BYTES]) -> Self {
+        let place = u16::from_be_bytes([p0, p1]);
+        Self {
+            epoch: u32::from_be_bytes([e0, e1, e2, e3]),
+            has_certificate: flag != 0,
+            place: if place == u16::MAX { None } else { Some(place) },
+            position: u64::from_be_bytes(*position),
+        }
+    }
+}
+
+fn key(epoch: u32, position: u64) -> Vec<u8> {
+    [&epoch.to_be_bytes()[..], &position.to_be_bytes()].concat()
+}
+
+fn record_key(epoch: u32, millis: u64, exchange: &ExchangeId) -> Vec<u8> {
+    [&key(epoch, millis)[..], exchange.as_bytes()].concat()
+}
+
+/// The database. Clones are the same.
+#[derive(Clone)]
+pub struct History(Arc<Inner>);
+
+struct Inner {
+    database: Database,
+    epochs: RwLock<BTreeMap<u32, EpochState>>,
+    /// Held from reading what a write depends on until it is on disk.
+    writing: Mutex<()>,
+}
+
+impl History {
+    /// Where it is in a member's data directory.
+    pub fn path(data: &Path) -> PathBuf {
+        data.join("history")
+    }
+
+    /// Opens it, or creates it.
+    pub fn open(data: &Path, memory: &Memory) -> Result<Self, Error> {
+        let columns = [ENTRIES, KEPT, FRONTIERS, RECORDS, INDEX, EPOCHS];
+        let database = Database::open(&Self::path(data), &columns, memory)?;
+        let store = Self(Arc::new(Inner { database, epochs: RwLock::default(), writing: Mutex::default() }));
+        for stored in store.0.database.range(EPOCHS, &[], None, Order::Ascending)? {
+            let (epoch, state) = stored?;
+            let epoch = <[u8; 4]>::try_from(&*epoch).map_err(|error| store.corrupt(error))?;
+            let state = serde_json::from_slice(&state).map_err(|error| store.corrupt(error))?;
+            store.0.epochs.write().insert(u32::from_be_bytes(epoch), state);
+        }
+        Ok(store)
+    }
+
+    pub fn state(&self, epoch: u32) -> EpochState {
+        self.0.epochs.read().get(&epoch).cloned().unwrap_or_default()
+    }
+
+    /// The verdict on this exchange, with a quorum certificate if there is one.
+    pub fn find(&self, trust: &Trust, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+        let best = self.locations(exchange)?.into_iter().max_by_key(|location| location.has_certificate);
+        let Some(Location { epoch, place, position, .. }) = best else { return Ok(None) };
+        let Some(view) = trust.view_of(epoch) else { return Ok(None) };
+        let Some(place) = place else {
+            let bytes = self.0.database.get(RECORDS, record_key(epoch, position, exchange))?;
+            return bytes.map(|bytes| self.parse_record(&bytes)).transpose();
+        };
+        // The log may have been replaced since the index was read.
+        let Some(entry) = self.entry(epoch, position)? else { return Ok(None) };
+        let kept = self.kept(epoch, entry.first() + u64::from(place))?;
+        let record = kept.and_then(|kept| kept.into_record(epoch, &entry, place.into(), view.quorum().q()));
+        Ok(record.filter(|record| record.leaf.exchange == *exchange))
+    }
+
+    pub fn entry(&self, epoch: u32, sequence: u64) -> Result<Option<Entry>, Error> {
+        let Some(bytes) = self.0.database.get(ENTRIES, key(epoch, sequence))? else { return Ok(None) };
+        match Record::parse(&bytes).map_err(|error| self.corrupt(error))? {
+            Record::Entry(entry) => Ok(Some(entry)),
+            _ => Err(self.corrupt(format!("entry {sequence} of epoch {epoch} is something else"))),
+        }
+    }
+
+    /// The entry of this epoch's log that has the exchange's verdict, and the leaf's place in it.
+    pub fn entry_with(&self, exchange: &ExchangeId, epoch: u32) -> Result<Option<(Entry, usize)>, Error> {
+        let found = self.locations(exchange)?.into_iter().find(|location| location.epoch == epoch);
+        let Some(Location { place: Some(place), position, .. }) = found else { return Ok(None) };
+        Ok(self.entry(epoch, position)?.map(|entry| (entry, place.into())))
+    }
+
+    /// The record of what is kept of the leaf with this index.
+    pub fn kept_bytes(&self, epoch: u32, index: u64) -> Result<Option<Vec<u8>>, Error> {
+        self.0.database.get_once(KEPT, key(epoch, index))
+    }
+
+    fn kept(&self, epoch: u32, index: u64) -> Result<Option<KeptLeaf>, Error> {
+        let bytes = self.kept_bytes(epoch, index)?;
+        bytes.map(|bytes| KeptLeaf::parse(&bytes).map_err(|error| self.corrupt(error))).transpose()
+    }
+
+    fn logged(&self, epoch: u32, sequence: u64) -> Result<LoggedEntry, Error> {
+        let missing = || self.corrupt(format!("a part of entry {sequence} of epoch {epoch} is missing"));
+        let entry = self.entry(epoch, sequence)?.ok_or_else(missing)?;
+        let kept = (entry.first()..entry.log_size).map(|index| self.kept(epoch, index)?.ok_or_else(missing));
+        Ok(LoggedEntry { kept: kept.collect::<Result<_, _>>()?, entry })
+    }
+
+    /// The log's right edge after this entry; none if the log is shorter.
+    pub fn frontier(&self, epoch: u32, sequence: u64) -> Result<Option<Frontier>, Error> {
+        let stored = sequence - sequence % FRONTIER_EVERY;
+        let mut frontier = Frontier::new();
+        if stored > 0 {
+            let Some(bytes) = self.0.database.get(FRONTIERS, key(epoch, stored))? else { return Ok(None) };
+            let (size, nodes) = bytes.split_first_chunk().ok_or_else(|| self.corrupt("a short frontier"))?;
+            let nodes = nodes.as_chunks().0.iter().copied().map(Digest::new).collect();
+            let parsed = Frontier::from_parts(u64::from_be_bytes(*size), nodes);
+            frontier = parsed.map_err(|error| self.corrupt(error))?;
+        }
+        for sequence in stored + 1..=sequence {
+            let Some(entry) = self.entry(epoch, sequence)? else { return Ok(None) };
+            for leaf in &entry.leaves {
+                frontier.push(leaf.hash());
+            }
+        }
+        Ok(Some(frontier))
+    }
+
+    /// Encoded records of this epoch from the cursor on, about so many bytes of them, and the cursor of the rest.
+    pub fn records(&self, epoch: u32, cursor: &[u8], bytes: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>), Error> {
+        let (from, to) = ([&epoch.to_be_bytes()[..], cursor].concat(), key(epoch, u64::MAX));
+        let (mut records, mut size) = (Vec::new(), 0);
+        for stored in self.0.database.range(RECORDS, &from, Some(&to), Order::Ascending)? {
+            let (key, record) = stored?;
+            if size >= bytes {
+                return Ok((records, key.get(4..).unwrap_or_default().to_vec()));
+            }
+            size += record.len();
+            records.push(record.into_vec());
+        }
+        Ok((records, Vec::new()))
+    }
+
+    /// Notes that an import has brought all of the epoch, or all of a backup of it.
+    pub fn finish(&self, epoch: u32, completeness: Completeness) -> Result<(), Error> {
+        self.update(epoch, |state, _| {
+            state.completeness = state.completeness.max(completeness);
+            Ok(())
+        })
+    }
+
+    /// Notes that these members of the epoch have erased their shares.
+    pub fn note_erased(&self, epoch: u32, members: impl IntoIterator<Item = u16>) -> Result<(), Error> {
+        self.update(epoch, |state, _| {
+            state.erased.extend(members);
+            Ok(())
+        })
+    }
+
+    /// Writes what `change` does to an epoch as a whole, if it does anything.
+    fn update<T>(
+        &self,
+        epoch: u32,
+        change: impl FnOnce(&mut EpochState, &mut Ops) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let _writing = self.0.writing.lock();
+        let (before, mut ops) = (self.state(epoch), Ops::new());
+        let mut state = before.clone();
+        let result = change(&mut state, &mut ops)?;
+        if state != before || !ops.is_empty() {
+            let encoded = serde_json::to_vec(&state).map_err(|error| self.corrupt(error))?;
+            ops.put(EPOCHS, epoch.to_be_bytes(), encoded);
+            self.0.database.clone().write(&mut std::iter::once(&ops), Durability::Synced)?;
+            self.0.epochs.write().insert(epoch, state);
+        }
+        Ok(result)
+    }
+
+    /// One for each epoch that has a token for the exchange: nearly always one at most.
+    fn locations(&self, exchange: &ExchangeId) -> Result<Vec<Location>, Error> {
+        let bytes = self.0.database.get(INDEX, exchange.as_bytes())?.unwrap_or_default();
+        Ok(bytes.as_chunks().0.iter().map(Location::parse).collect())
+    }
+
+    fn parse_record(&self, bytes: &[u8]) -> Result<VerdictRecord, Error> {
+        VerdictRecord::parse(bytes).map_err(|error| self.corrupt(error))
+    }
+
+    fn corrupt(&self, reason: impl ToString) -> Error {
+        Error::Corrupt { path: self.0.database.path().to_owned(), reason: reason.to_string() }
+    }
+}

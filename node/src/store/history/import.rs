@@ -1,0 +1,267 @@
+//! Merging copies of an epoch into the history store.
+
+use std::collections::HashMap;
+
+use fairpost_proto::evidence_log::{Entry, VerdictRecord};
+use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::merkle::Frontier;
+use fairpost_proto::view::View;
+
+use super::{
+    Completeness, ENTRIES, EpochState, FRONTIER_EVERY, FRONTIERS, History, INDEX, KEPT, Location,
+    LoggedEntry, RECORDS, key, record_key,
+};
+use crate::store::{Error, Ops};
+
+/// How many entries are turned into records in one write.
+const STEP: u64 = 64;
+
+/// Whether entries beyond the end of the stored log extend it.
+#[derive(Clone, Copy, Debug)]
+pub enum Append<'a> {
+    /// They do. The log comes from the ledger of this member of the epoch.
+    From(&'a str),
+    /// Only their verdicts are kept: anybody can make up entries without end, but no tokens.
+    No,
+}
+
+/// One write to one epoch.
+struct Import<'a> {
+    store: &'a History,
+    epoch: u32,
+    quorum: usize,
+    state: &'a mut EpochState,
+    ops: &'a mut Ops,
+    /// What this write puts into the index.
+    indexed: HashMap<ExchangeId, Vec<Location>>,
+}
+
+impl History {
+    /// Merges consecutive entries of the log of this view's epoch. Returns whether they all belong to the stored log;
+    /// of the others the verdicts are kept as records.
+    pub fn put_entries(
+        &self,
+        view: &View,
+        append: Append<'_>,
+        entries: Vec<LoggedEntry>,
+    ) -> Result<bool, Error> {
+        self.import(view, |import| {
+            if let (Append::From(origin), None) = (append, &import.state.origin) {
+                import.state.origin = Some(origin.to_owned());
+            }
+            let (mut frontier, mut is_same_log) = (None, true);
+            for mut logged in entries {
+                // A vote of another epoch would spoil the quorum certificate.
+                logged.entry.votes.retain(|ballot| ballot.vote.payload().epoch == view.epoch());
+                let is_next = logged.entry.sequence == import.state.sequence + 1;
+                let left = if is_next && matches!(append, Append::From(_)) {
+                    import.append(&mut frontier, logged)?
+                } else {
+                    import.merge(logged)?
+                };
+                if let Some(logged) = left {
+                    is_same_log = false;
+                    import.put_as_records(logged)?;
+                }
+            }
+            Ok(is_same_log)
+        })
+    }
+
+    /// Keeps those of these verdicts that are not here yet, or have no quorum certificate here.
+    pub fn put_records(&self, view: &View, records: Vec<VerdictRecord>) -> Result<(), Error> {
+        self.import(view, |import| records.iter().try_for_each(|record| import.put_record(record)))
+    }
+
+    /// Removes the epoch's log, so that another can take its place. Its verdicts stay, as records.
+    pub fn dissolve_log(&self, view: &View) -> Result<(), Error> {
+        // From the end, so that what a crash leaves is a shorter log.
+        while self.state(view.epoch()).origin.is_some() {
+            self.import(view, |import| import.truncate())?;
+        }
+        Ok(())
+    }
+
+    fn import<T>(
+        &self,
+        view: &View,
+        work: impl FnOnce(&mut Import<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (epoch, quorum) = (view.epoch(), view.quorum().q());
+        self.update(epoch, |state, ops| {
+            let mut import = Import { store: self, epoch, quorum, state, ops, indexed: HashMap::new() };
+            let result = work(&mut import)?;
+            for (exchange, locations) in import.indexed {
+                let bytes: Vec<u8> = locations.into_iter().flat_map(Location::to_bytes).collect();
+                import.ops.put(INDEX, exchange.as_bytes(), bytes);
+            }
+            Ok(result)
+        })
+    }
+}
+
+impl Import<'_> {
+    /// Appends the entry, or returns it if it does not continue the stored log.
+    fn append(
+        &mut self,
+        frontier: &mut Option<Frontier>,
+        logged: LoggedEntry,
+    ) -> Result<Option<LoggedEntry>, Error> {
+        if frontier.is_none() {
+            *frontier = self.store.frontier(self.epoch, self.state.sequence)?;
+        }
+        let mut next = frontier.clone().ok_or_else(|| self.store.corrupt("the end of a log is missing"))?;
+        let entry = &logged.entry;
+        for leaf in &entry.leaves {
+            next.push(leaf.hash());
+        }
+        if (next.size(), next.root()) != (entry.log_size, entry.log_root) {
+            return Ok(Some(logged));
+        }
+        if entry.sequence.is_multiple_of(FRONTIER_EVERY) {
+            let (size, nodes) = next.to_parts();
+            let nodes = nodes.iter().flat_map(Digest::as_bytes).copied();
+            let bytes: Vec<u8> = size.to_be_bytes().into_iter().chain(nodes).collect();
+            self.ops.put(FRONTIERS, key(self.epoch, entry.sequence), bytes);
+        }
+        *frontier = Some(next);
+        self.ends_with(entry);
+        self.ops.put(ENTRIES, key(self.epoch, entry.sequence), entry.to_bytes());
+        for (kept, index) in logged.kept.iter().zip(entry.first()..) {
+            self.ops.put(KEPT, key(self.epoch, index), kept.to_bytes(index));
+        }
+        self.index_entry(&logged).map(|()| None)
+    }
+
+    /// Adds the votes and tokens that the stored entry lacks, or returns the entry if it is another one.
+    fn merge(&mut self, new: LoggedEntry) -> Result<Option<LoggedEntry>, Error> {
+        let sequence = new.entry.sequence;
+        if !(1..=self.store.state(self.epoch).sequence).contains(&sequence) {
+            return Ok(Some(new));
+        }
+        let mut own = self.store.logged(self.epoch, sequence)?;
+        if (own.entry.log_root, &own.entry.leaves) != (new.entry.log_root, &new.entry.leaves) {
+            return Ok(Some(new));
+        }
+        let (before, votes) = (own.entry.to_bytes(), &mut own.entry.votes);
+        votes.extend(new.entry.votes);
+        // Of two votes of one member the one for more leaves stays.
+        votes.sort_by_key(|ballot| {
+            (*ballot.vote.signer(), ballot.leaves.iter().map(|byte| byte.count_zeros()).sum::<u32>())
+        });
+        votes.dedup_by_key(|ballot| *ballot.vote.signer());
+        if own.entry.to_bytes() != before {
+            self.ops.put(ENTRIES, key(self.epoch, sequence), own.entry.to_bytes());
+        }
+        for ((kept, new), index) in own.kept.iter_mut().zip(new.kept).zip(own.entry.first()..) {
+            if kept.token.is_none() && new.token.is_some() {
+                kept.token = new.token;
+                self.ops.put(KEPT, key(self.epoch, index), kept.to_bytes(index));
+            }
+        }
+        self.index_entry(&own).map(|()| None)
+    }
+
+    fn ends_with(&mut self, entry: &Entry) {
+        (self.state.sequence, self.state.log_size) = (entry.sequence, entry.log_size);
+        self.state.log_root = *entry.log_root.as_bytes();
+    }
+
+    fn index_entry(&mut self, LoggedEntry { entry, kept }: &LoggedEntry) -> Result<(), Error> {
+        let mut is_proved = true;
+        for ((leaf, kept), place) in entry.leaves.iter().zip(kept).zip(0_u16..) {
+            let votes = entry.votes.iter().filter(|ballot| ballot.has(place.into())).count();
+            let has_certificate = votes >= self.quorum;
+            is_proved &= has_certificate && kept.token.is_some();
+            if kept.token.is_some() {
+                let (epoch, position) = (self.epoch, entry.sequence);
+                self.index(leaf.exchange, Location { epoch, has_certificate, place: Some(place), position })?;
+            }
+        }
+        if is_proved && entry.sequence == self.state.proved_until + 1 {
+            self.state.proved_until = entry.sequence;
+        }
+        Ok(())
+    }
+
+    fn put_as_records(&mut self, LoggedEntry { entry, kept }: LoggedEntry) -> Result<(), Error> {
+        for (place, kept) in kept.into_iter().enumerate() {
+            if let Some(record) = kept.into_record(self.epoch, &entry, place, self.quorum) {
+                self.put_record(&record)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn put_record(&mut self, record: &VerdictRecord) -> Result<(), Error> {
+        let (epoch, exchange, position) = (self.epoch, record.leaf.exchange, record.leaf.time.millis());
+        let has_certificate = record.certificate.is_some();
+        if self.index(exchange, Location { epoch, has_certificate, place: None, position })? {
+            self.ops.put(RECORDS, record_key(epoch, position, &exchange), record.to_bytes());
+            self.state.retention.rewind_records(position);
+        }
+        Ok(())
+    }
+
+    /// Points the index at `new` if that is better: with a certificate, or else in the log. Returns whether it is.
+    fn index(&mut self, exchange: ExchangeId, new: Location) -> Result<bool, Error> {
+        let rank = |location: Location| (location.has_certificate, location.place.is_some());
+        let mut locations = self.locations(&exchange)?;
+        let old = locations.iter().copied().find(|old| old.epoch == self.epoch);
+        if old.is_some_and(|old| rank(old) >= rank(new)) {
+            return Ok(false);
+        }
+        if let Some(old) = old {
+            self.unindex(exchange, old, &mut locations);
+        }
+        self.state.verdicts += 1;
+        self.state.proofs += u64::from(new.has_certificate);
+        self.state.records += u64::from(new.place.is_none());
+        locations.push(new);
+        self.indexed.insert(exchange, locations);
+        Ok(true)
+    }
+
+    fn unindex(&mut self, exchange: ExchangeId, old: Location, locations: &mut Vec<Location>) {
+        locations.retain(|location| *location != old);
+        self.state.verdicts -= 1;
+        self.state.proofs -= u64::from(old.has_certificate);
+        if old.place.is_none() {
+            self.state.records -= 1;
+            self.ops.delete(RECORDS, record_key(self.epoch, old.position, &exchange));
+        }
+    }
+
+    fn locations(&self, exchange: &ExchangeId) -> Result<Vec<Location>, Error> {
+        self.indexed.get(exchange).cloned().map_or_else(|| self.store.locations(exchange), Ok)
+    }
+
+    /// Turns the last entries into records.
+    fn truncate(&mut self) -> Result<(), Error> {
+        let (epoch, last) = (self.epoch, self.state.sequence);
+        let stays = last.saturating_sub(STEP);
+        for sequence in (stays + 1..=last).rev() {
+            let logged = self.store.logged(epoch, sequence)?;
+            for (leaf, index) in logged.entry.leaves.iter().zip(logged.entry.first()..) {
+                let mut locations = self.locations(&leaf.exchange)?;
+                let is_here =
+                    |at: &Location| at.epoch == epoch && at.place.is_some() && at.position == sequence;
+                if let Some(old) = locations.iter().copied().find(is_here) {
+                    self.unindex(leaf.exchange, old, &mut locations);
+                    self.indexed.insert(leaf.exchange, locations);
+                }
+                self.ops.delete(KEPT, key(epoch, index));
+            }
+            self.ops.delete(ENTRIES, key(epoch, sequence)).delete(FRONTIERS, key(epoch, sequence));
+            self.put_as_records(logged)?;
+        }
+        match self.store.entry(epoch, stays)? {
+            Some(entry) => self.ends_with(&entry),
+            None => (self.state.origin, self.state.sequence, self.state.log_size) = (None, 0, 0),
+        }
+        self.state.completeness = Completeness::Unfinished;
+        self.state.proved_until = self.state.proved_until.min(stays);
+        self.state.retention.rewind_log(stays, self.state.log_size);
+        Ok(())
+    }
+}

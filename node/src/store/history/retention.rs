@@ -1,0 +1,120 @@
+//! Dropping what persons signed from the history store, once the retention period of its epoch is over.
+
+use fairpost_proto::ids::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{EpochState, History, KEPT, KeptLeaf, RECORDS, key};
+use crate::store::{Error, Ops, Order};
+
+/// How many leaves or records are dropped in one write, about.
+const STEP: u64 = 1024;
+
+/// How far statements are dropped in an epoch. Entries and records are both ordered by time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Cursor {
+    /// The last entry, and the log's size after it.
+    sequence: u64,
+    log_size: u64,
+    /// Records before this time, in milliseconds.
+    records_before: u64,
+    /// Leaves before this index have no old version in any file.
+    erased_size: u64,
+    /// Whether records may have.
+    has_old_records: bool,
+}
+
+impl Cursor {
+    pub(super) fn rewind_records(&mut self, millis: u64) {
+        self.records_before = self.records_before.min(millis);
+    }
+
+    pub(super) fn rewind_log(&mut self, sequence: u64, log_size: u64) {
+        (self.sequence, self.log_size) = (self.sequence.min(sequence), self.log_size.min(log_size));
+        self.erased_size = self.erased_size.min(log_size);
+    }
+}
+
+impl History {
+    /// Drops some of the statements of this epoch that are due at `now`. Returns of how many exchanges, or none if
+    /// nothing more is due.
+    pub fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
+        let is_due = |time: Timestamp| time.plus(retention) <= now;
+        self.update(epoch, |state, ops| {
+            let before = state.retention;
+            let dropped = self.drop_from_log(epoch, state, ops, &is_due, now)?
+                + self.drop_from_records(epoch, &mut state.retention, ops, &is_due, now)?;
+            Ok((dropped > 0 || state.retention != before).then_some(dropped))
+        })
+    }
+
+    fn drop_from_log(
+        &self,
+        epoch: u32,
+        EpochState { retention: cursor, sequence: last, .. }: &mut EpochState,
+        ops: &mut Ops,
+        is_due: &dyn Fn(Timestamp) -> bool,
+        now: Timestamp,
+    ) -> Result<u64, Error> {
+        let (start, mut dropped) = (*cursor, 0);
+        while cursor.sequence < *last
+            && cursor.log_size + cursor.sequence < start.log_size + start.sequence + STEP
+        {
+            let Some(entry) = self.entry(epoch, cursor.sequence + 1)? else { break };
+            if !is_due(entry.leaves.iter().map(|leaf| leaf.time).fold(entry.time, Timestamp::max)) {
+                break;
+            }
+            for index in entry.first()..entry.log_size {
+                if let Some(kept) = self.kept(epoch, index)?.filter(|kept| kept.dropped.is_none()) {
+                    let kept = KeptLeaf { nro: None, evidence: None, dropped: Some(now), ..kept };
+                    ops.put(KEPT, key(epoch, index), kept.to_bytes(index));
+                    dropped += 1;
+                }
+            }
+            (cursor.sequence, cursor.log_size) = (entry.sequence, entry.log_size);
+        }
+        Ok(dropped)
+    }
+
+    fn drop_from_records(
+        &self,
+        epoch: u32,
+        cursor: &mut Cursor,
+        ops: &mut Ops,
+        is_due: &dyn Fn(Timestamp) -> bool,
+        now: Timestamp,
+    ) -> Result<u64, Error> {
+        let (from, to, mut dropped) = (key(epoch, cursor.records_before), key(epoch, u64::MAX), 0);
+        for stored in self.0.database.range(RECORDS, &from, Some(&to), Order::Ascending)? {
+            let (key, bytes) = stored?;
+            let mut record = self.parse_record(&bytes)?;
+            if dropped >= STEP || !is_due(record.leaf.time) {
+                break;
+            }
+            cursor.records_before = record.leaf.time.millis();
+            if record.dropped.is_none() {
+                (record.nro, record.evidence, record.dropped) = (None, None, Some(now));
+                ops.put(RECORDS, key, record.to_bytes());
+                (cursor.has_old_records, dropped) = (true, dropped + 1);
+            }
+        }
+        Ok(dropped)
+    }
+
+    /// Rewrites the files that still have what was dropped of this epoch. It blocks.
+    pub fn erase_dropped(&self, epoch: u32) -> Result<(), Error> {
+        let (cursor, database) = (self.state(epoch).retention, &self.0.database);
+        if cursor.erased_size == cursor.log_size && !cursor.has_old_records {
+            return Ok(());
+        }
+        let (from, to) = (key(epoch, cursor.erased_size), key(epoch, cursor.log_size));
+        database.erase_old_versions(KEPT, Some(&from), Some(&to))?;
+        // Also for records that were deleted when the log brought their verdicts.
+        database.erase_old_versions(RECORDS, Some(&key(epoch, 0)), Some(&key(epoch, u64::MAX)))?;
+        self.update(epoch, |state, _| {
+            if state.retention == cursor {
+                (state.retention.erased_size, state.retention.has_old_records) = (cursor.log_size, false);
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! A change that members have been given, and whose epoch has not begun.
+
+use std::collections::BTreeMap;
+
+use fairpost_proto::ids::{Digest, Span, Timestamp};
+use serde::Serialize;
+
+use super::Answer;
+
+/// `change apply` calls each member several times a second.
+const STALLS_AFTER: Span = Span::from_seconds(60);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ChangeUnderWay {
+    /// Its digest.
+    pub change: String,
+    /// The members that are prepared for it.
+    pub members: Vec<String>,
+    /// When an operator last worked on it.
+    pub last_step: String,
+    pub is_stalled: bool,
+}
+
+/// The one that most members name.
+pub(super) fn under_way(answers: &[(&str, &Answer)], now: Timestamp) -> Option<ChangeUnderWay> {
+    let mut named = BTreeMap::<Digest, (Vec<String>, u64)>::new();
+    for (name, answer) in answers {
+        let Some(pending) = &answer.status.pending_change else { continue };
+        let Some(change) = Digest::from_slice(&pending.change) else { continue };
+        let (members, last_step) = named.entry(change).or_default();
+        members.push((*name).to_owned());
+        *last_step = pending.last_step_millis.max(*last_step);
+    }
+    let (change, (members, last_step)) = named.into_iter().max_by_key(|(_, (members, _))| members.len())?;
+    let last_step = Timestamp::from_millis(last_step)?;
+    let is_stalled = last_step.plus(STALLS_AFTER) < now;
+    Some(ChangeUnderWay { change: change.to_string(), members, last_step: last_step.to_string(), is_stalled })
+}
+
+impl ChangeUnderWay {
+    pub(super) fn alarm(&self) -> Option<String> {
+        let Self { change, last_step, is_stalled, .. } = self;
+        is_stalled.then(|| {
+            format!("change {change} has stalled since {last_step}: run `fairpostctl change apply` again, or `change cancel`")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_api::v1::PendingChange;
+
+    use super::super::State;
+    use super::super::tests::{NOW, answer, report, view, well};
+
+    #[test]
+    fn a_change_alarms_once_it_has_stalled() {
+        for (seconds_ago, state) in [(5, State::Fine), (61, State::Degraded)] {
+            let mut probes = well();
+            let pending =
+                PendingChange { change: vec![7; 32], last_step_millis: NOW.millis() - seconds_ago * 1000 };
+            answer(&mut probes, 1).status.pending_change = Some(pending);
+            let report = report(&view(), &probes);
+            assert_eq!((report.state, report.change.unwrap().members), (state, vec!["n2".to_owned()]));
+        }
+    }
+}

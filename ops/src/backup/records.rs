@@ -1,0 +1,192 @@
+//! `EPOCH.verdicts`: the verdicts of an epoch that are not in its evidence log (`verdict-file` in `fairpost.cddl`).
+//!
+//! Reading checks the framing and the digest only. Signatures and tokens are checked by [`verify`](super::verify()).
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
+
+use fairpost_proto::cbor;
+use fairpost_proto::evidence_log::{MAX_RECORD, Problem, VerdictRecord, frame};
+use fairpost_proto::ids::{ClusterId, Digest};
+use sha2::{Digest as _, Sha256};
+
+use super::Error;
+
+const TAG: &str = "fairpost/verdict-file/v1";
+const EXTENSION: &str = "verdicts";
+
+/// What a file is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Header {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The epoch that decided the verdicts.
+    pub epoch: u32,
+    /// Whether the records stand in for the epoch's log, which version 0.1.0-2 did not archive.
+    pub replaces_log: bool,
+}
+
+impl Header {
+    fn to_bytes(self) -> Vec<u8> {
+        let mut writer = cbor::Writer::new();
+        writer.map(4).uint(0).text(TAG).uint(1).bytes(self.cluster.as_bytes());
+        writer.uint(2).uint(self.epoch.into()).uint(3).uint(self.replaces_log.into()).finish()
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {
+        let value =
+            |what, expected, found: u64| cbor::Error::Value { what, expected, found: found.to_string() };
+        let mut reader = cbor::Reader::new(bytes);
+        let mut map = reader.map()?;
+        map.tagged(&mut reader, TAG)?;
+        map.key(&mut reader, 1)?;
+        let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
+        map.key(&mut reader, 2)?;
+        let epoch = reader.uint()?;
+        let epoch = u32::try_from(epoch).map_err(|_| value("the epoch", "less than 2^32", epoch))?;
+        map.key(&mut reader, 3)?;
+        let replaces_log = match reader.uint()? {
+            flag @ (0 | 1) => flag == 1,
+            other => return Err(value("whether it replaces the log", "0 or 1", other)),
+        };
+        map.finish(&reader)?;
+        reader.finish()?;
+        Ok(Self { cluster, epoch, replaces_log })
+    }
+}
+
+/// The last item of a file that has so many records, and this digest up to there.
+fn end(records: u64, digest: &Sha256) -> Vec<u8> {
+    let digest = Digest::new(digest.clone().finalize().into());
+    cbor::Writer::new().array(2).uint(records).bytes(digest.as_bytes()).finish()
+}
+
+/// The name of this epoch's file.
+pub(crate) fn name(epoch: u32) -> String {
+    format!("{epoch:04}.{EXTENSION}")
+}
+
+/// The files of verdict records in this directory, by ascending epoch.
+pub(super) fn files(folder: &Path) -> Result<Vec<(u32, PathBuf)>, Error> {
+    let io = |source| Error::Io { path: folder.to_owned(), source };
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).map_err(io)? {
+        let path = entry.map_err(io)?.path();
+        if path.extension().is_some_and(|extension| extension == EXTENSION) {
+            files.push((Reader::open(&path)?.header.epoch, path));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Calls `each` for every record of a file. A damaged file fails at its end at the latest.
+pub(super) fn read(
+    path: &Path,
+    mut each: impl FnMut(VerdictRecord) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut reader = Reader::open(path)?;
+    while let Some(record) = reader.next()? {
+        each(record)?;
+    }
+    Ok(())
+}
+
+/// Reads a file, record by record.
+pub(crate) struct Reader {
+    pub(crate) header: Header,
+    path: PathBuf,
+    input: BufReader<File>,
+    digest: Sha256,
+    records: u64,
+}
+
+impl Reader {
+    pub(crate) fn open(path: &Path) -> Result<Self, Error> {
+        let file = File::open(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
+        let mut input = BufReader::new(file);
+        let body = item(&mut input, path)?;
+        let header = Header::parse(&body).map_err(|problem| damaged(path, problem))?;
+        let digest = Sha256::new_with_prefix(frame(&body));
+        Ok(Self { header, path: path.to_owned(), input, digest, records: 0 })
+    }
+
+    /// The next record; none at the end, after which it must not be called again.
+    pub(crate) fn next(&mut self) -> Result<Option<VerdictRecord>, Error> {
+        let body = item(&mut self.input, &self.path)?;
+        if cbor::Reader::new(&body).at_array() {
+            if body != end(self.records, &self.digest) {
+                return Err(damaged(
+                    &self.path,
+                    "its end does not match the number and digest of its records",
+                ));
+            }
+            return match self.input.read(&mut [0]) {
+                Ok(0) => Ok(None),
+                Ok(_) => Err(damaged(&self.path, Problem::Trailing)),
+                Err(source) => Err(Error::Io { path: self.path.clone(), source }),
+            };
+        }
+        self.digest.update(frame(&body));
+        self.records += 1;
+        let wrong = |problem| damaged(&self.path, format!("record {}: {problem}", self.records));
+        VerdictRecord::parse(&body).map(Some).map_err(wrong)
+    }
+}
+
+/// The content of the next byte string.
+fn item(input: &mut impl Read, path: &Path) -> Result<Vec<u8>, Error> {
+    let mut take = |count: u64| {
+        let mut bytes = Vec::new();
+        match input.by_ref().take(count).read_to_end(&mut bytes) {
+            Ok(found) if found as u64 == count => Ok(bytes),
+            Ok(_) => Err(damaged(path, "it is truncated")),
+            Err(source) => Err(Error::Io { path: path.to_owned(), source }),
+        }
+    };
+    let mut head = take(1)?;
+    if let Some(&first @ 0x58..=0x5b) = head.first() {
+        head.extend(take(1 << (first - 0x58))?);
+    }
+    match cbor::Reader::new(&head).bytes() {
+        Ok(_) => Ok(Vec::new()),
+        Err(cbor::Error::Truncated { needed, .. }) if needed <= MAX_RECORD as u64 => take(needed),
+        Err(cbor::Error::Truncated { needed, .. }) => {
+            Err(damaged(path, Problem::TooLarge { most: MAX_RECORD, found: needed }))
+        }
+        Err(other) => Err(damaged(path, other)),
+    }
+}
+
+fn damaged(path: &Path, problem: impl ToString) -> Error {
+    Error::Records { path: path.to_owned(), problem: problem.to_string() }
+}
+
+/// Writes a file, record by record.
+pub(crate) struct Writer<W> {
+    output: W,
+    digest: Sha256,
+    records: u64,
+}
+
+impl<W: Write> Writer<W> {
+    pub(crate) fn new(mut output: W, header: Header) -> io::Result<Self> {
+        let framed = frame(&header.to_bytes());
+        output.write_all(&framed)?;
+        Ok(Self { output, digest: Sha256::new_with_prefix(framed), records: 0 })
+    }
+
+    pub(crate) fn put(&mut self, record: &VerdictRecord) -> io::Result<()> {
+        let framed = frame(&record.to_bytes());
+        self.digest.update(&framed);
+        self.records += 1;
+        self.output.write_all(&framed)
+    }
+
+    pub(crate) fn finish(mut self) -> io::Result<W> {
+        self.output.write_all(&frame(&end(self.records, &self.digest)))?;
+        self.output.flush()?;
+        Ok(self.output)
+    }
+}

@@ -1,0 +1,34 @@
+//! Whether a change would leave the history with too few members.
+
+use fairpost_node::telemetry::assess::{Kind, Report};
+use fairpost_proto::proposal::Proposal;
+use fairpost_proto::view::View;
+
+/// Why the members that `next` removes are still needed, by this report of the cluster with this view.
+pub(super) fn objection(view: &View, next: &Proposal, report: &Report) -> Option<String> {
+    let stays = |name: &str| {
+        let member = view.member_by_name(name).map(|(_, member)| member.identity);
+        next.members().iter().any(|next| Some(next.identity) == member)
+    };
+    let leaving: Vec<_> = report.nodes.iter().filter(|node| !stays(&node.name)).collect();
+    if leaving.is_empty() {
+        return None;
+    }
+    let is_loss_acknowledged =
+        report.acknowledged.iter().any(|known| known.alarm == Kind::HistoryLost.word());
+    // A member that does not answer may have the last copy.
+    let is_loss_certain = is_loss_acknowledged || leaving.iter().all(|node| node.reached);
+    let needed = view.quorum().q().min(next.quorum().q());
+    let unfinished = report.earlier_epochs.iter().find(|earlier| !earlier.is_handed_over);
+    let unfinished =
+        unfinished.map(|earlier| format!("epoch {} has not handed over its open mails", earlier.epoch));
+    let scarce = report.history.iter().filter(|past| !(past.is_lost && is_loss_certain)).find_map(|past| {
+        let held = past.holders.iter().filter(|name| stays(name)).count();
+        (held < needed).then(|| {
+            format!("{held} of the members that stay hold epoch {}, and {needed} have to", past.epoch)
+        })
+    });
+    unfinished
+        .or(scarce)
+        .map(|reason| format!("{reason}; `fairpostctl status` shows the progress, and --force overrides"))
+}
