@@ -98,7 +98,8 @@ run_in_chroot() {
 
 installed() {
     mkdir "$root/root/desk"
-    cp "$work/old.deb" "$root/root/desk/fairpost_0.1.0-2_amd64.deb"
+    # Under the new package's name, which the manual must use.
+    cp "$work/old.deb" "$root/root/desk/fairpost_$(dpkg-deb --field "$work/new.deb" Version)_amd64.deb"
     run_in_chroot docs/operating.md "run on: a host"
     in_chroot id fairpost >/dev/null || fail "there is no user fairpost"
     for program in fairpostd fairpost fairpostctl fairpost-gateway; do

@@ -64,3 +64,23 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
     let mut pages = pages.filter(|check| check.level > Level::Ok).map(|check| &check.advice);
     assert!(pages.all(|advice| advice.contains("see docs/")), "{checks:#?}");
 }
+
+#[test]
+fn a_half_upgraded_cluster_is_a_warning() {
+    let (trust, now) = (trust("demo"), Timestamp::from_seconds(1).unwrap());
+    let look = |versions: [&str; 4]| {
+        let probe = |(number, version): (u8, &str)| {
+            let status = NodeStatus { version: version.into(), ready: true, ..NodeStatus::default() };
+            let outcome = Ok(Answer { status, clock_offset_millis: 0, round_trip: Duration::ZERO });
+            Probe { name: format!("n{number}"), address: "there".into(), outcome }
+        };
+        let probes: Vec<Probe> = (1..).zip(versions).map(probe).collect();
+        let checks = cluster::look(&trust, &Status::new(trust.view(), &probes, now), now);
+        checks.into_iter().find(|check| check.check == "version").unwrap()
+    };
+    let own = env!("CARGO_PKG_VERSION");
+    assert_eq!(look([own; 4]).level, Level::Ok);
+    // Both 0.1.0 and 0.1.0-2 report this.
+    let half = look([own, own, "0.1.0", "0.1.0"]);
+    assert_eq!((half.level, half.found), (Level::Warning, format!("0.1.0: n3, n4; {own}: n1, n2")));
+}
