@@ -1,5 +1,7 @@
 //! What a change says, for whoever is to approve it.
 
+mod differences;
+
 use std::fmt::Write as _;
 
 use fairpost_proto::chain::key_id;
@@ -8,6 +10,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::view::{self, View};
 use serde::Serialize;
 
+use self::differences::{Difference, differences};
 use super::Error;
 
 /// A change beside the view before it. Serialised, this is the JSON form of `fairpostctl change show`.
@@ -32,6 +35,8 @@ pub struct Summary {
     /// The operators from then on.
     operators: Vec<Operator>,
     authorities: Vec<Authority>,
+    /// All that differs from the view before.
+    differences: Vec<Difference>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -111,6 +116,7 @@ impl Summary {
             approvals_needed: asked.agreeing,
             operators: next.draft().operators.iter().map(operator).collect(),
             authorities: authorities.collect(),
+            differences: differences(before, change),
         })
     }
 
@@ -151,6 +157,12 @@ impl Summary {
         }
         for Authority { subject, is_new } in &self.authorities {
             line("anchor", format!("{subject}{}", mark(*is_new)));
+        }
+        for difference in &self.differences {
+            line("differs", difference.line());
+        }
+        if self.differences.is_empty() {
+            line("differs", "no difference from the present view: only the shares are new".to_owned());
         }
         text
     }
