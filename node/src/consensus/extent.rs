@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use fairpost_proto::ids::Timestamp;
+use fairpost_proto::ids::{Span, Timestamp};
 
 /// How much of the log is kept for nodes that are behind, and for nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,14 @@ impl Default for Keep {
     }
 }
 
+impl Keep {
+    /// The same, but short enough that no entry outlasts a view's retention: entries hold what people signed.
+    #[must_use]
+    pub fn within(self, retention: Span) -> Self {
+        Self { time: self.time.min(Duration::from_millis(retention.millis() / 2)), ..self }
+    }
+}
+
 /// Into how many parts what is kept is divided: purging one by one entry would cost more than it gives.
 const GRAINS: u64 = 16;
 
@@ -35,6 +43,8 @@ struct Run {
     first: u64,
     last: u64,
     bytes: u64,
+    /// When the first of them was appended.
+    began: Timestamp,
     /// When the last of them was appended.
     seen: Timestamp,
 }
@@ -54,12 +64,15 @@ impl Extent {
 
     pub(super) fn add(&mut self, index: u64, bytes: u64, seen: Timestamp) {
         self.bytes = self.bytes.saturating_add(bytes);
+        // A run ages with its last entry, so a trickle of entries must not keep it open.
+        let longest = (self.keep.time / GRAINS as u32).max(Duration::from_secs(1));
+        let is_young = |run: &Run| Duration::from_millis(seen.distance(run.began).millis()) < longest;
         match self.runs.back_mut() {
-            Some(run) if run.bytes < self.keep.bytes / GRAINS => {
+            Some(run) if run.bytes < self.keep.bytes / GRAINS && is_young(run) => {
                 (run.last, run.seen) = (index, seen);
                 run.bytes = run.bytes.saturating_add(bytes);
             }
-            _ => self.runs.push_back(Run { first: index, last: index, bytes, seen }),
+            _ => self.runs.push_back(Run { first: index, last: index, bytes, began: seen, seen }),
         }
     }
 
@@ -149,6 +162,15 @@ mod tests {
         assert_eq!(extent.surplus(at(160)), None, "just as old as is kept");
         assert_eq!(extent.surplus(at(161)), Some(0));
         assert_eq!(extent.surplus(at(1000)), Some(1));
+    }
+
+    #[test]
+    fn a_trickle_of_entries_keeps_no_old_one() {
+        let mut extent = Extent::new(Keep::default().within(Span::from_seconds(320)));
+        for second in 0..400 {
+            extent.add(second, 1, at(second));
+        }
+        assert_eq!(extent.surplus(at(400)), Some(239));
     }
 
     #[test]

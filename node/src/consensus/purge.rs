@@ -103,6 +103,11 @@ impl Service {
     }
 
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
+        // A crash may have come between the last purge and the removal of its files.
+        let log = self.options.consensus.inner().log.clone();
+        if let Some(last) = log.first_kept().ok().and_then(|first| first.checked_sub(1)) {
+            tokio::task::spawn_blocking(move || log.give_back(last));
+        }
         loop {
             match self.look().await {
                 Ok(look) => debug!(?look, "looked at the log's size"),

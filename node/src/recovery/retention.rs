@@ -15,27 +15,37 @@
 //! (`what_the_ledger_drops_the_witness_store_drops_too`). Of exchanges that never got a verdict the ledger has nothing: what the
 //! witness store has of them is kept until the ledger's time is the deadline and the retention. It looks for such at the start and once
 //! a day (`what_never_got_a_verdict_is_dropped_too`), a few at a time (`what_never_got_a_verdict_is_dropped_however_much_there_is`).
+//!
+//! What was dropped is erased from the files of both databases, with the X.509 certificates that no record uses any more.
+//! That rewrites all records, so it is done at most once in a thirtieth of the retention, also across restarts, and only
+//! if something was dropped (`no_file_has_an_address_after_the_retention`).
 
 use std::time::Duration;
 
 use anyhow::Error;
-use fairpost_proto::ids::Span;
+use fairpost_proto::ids::{Span, Timestamp};
 use metrics::{counter, describe_counter};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-use crate::host::beat;
 use crate::host::halt::halted;
+use crate::host::{beat, clock};
 use crate::ledger::{Exchanges as _, Standing};
-use crate::store::Ledger;
+use crate::store::{Erasure, Ledger};
 use crate::witness;
 
 /// How often it is looked whether something is due.
 const EVERY: Duration = Duration::from_secs(1);
 /// How often it is looked for exchanges without a verdict.
 const UNDECIDED: Duration = Duration::from_secs(86_400);
+/// How often per retention period what was dropped is erased, at most.
+const ERASURES: u64 = 30;
+/// The shortest pause between two erasures.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
+/// The pause after an erasure that failed.
+const RETRY: Duration = Duration::from_secs(60);
 /// How many exchanges are looked at in one step.
 const STEP: usize = 256;
 
@@ -56,18 +66,45 @@ impl Service {
         loop {
             let mut dropped = self.drop_due().await;
             if dropped.is_ok() && next <= Instant::now() {
-                next = Instant::now() + UNDECIDED;
+                next = Instant::now() + UNDECIDED.min(self.pause());
                 dropped = self.drop_undecided(STEP).await;
             }
             if let Err(error) = dropped {
                 // What the writer meets stops the node by itself.
                 warn!(%error, "signed bytes that are due were not dropped");
             }
+            let erasing = async {
+                if let Err(error) = self.erase_due(clock::now()).await {
+                    warn!(%error, "dropped bytes were not erased from the files");
+                    sleep(RETRY.min(self.pause())).await;
+                }
+                sleep_until(beat::next(EVERY)).await;
+            };
             tokio::select! {
                 () = halted(&mut stop) => return,
-                () = sleep_until(beat::next(EVERY)) => {}
+                () = Box::pin(erasing) => {}
             }
         }
+    }
+
+    /// The time between two erasures.
+    fn pause(&self) -> Duration {
+        Duration::from_millis(self.retention.millis() / ERASURES).max(SHORTEST_PAUSE)
+    }
+
+    /// Erases what was dropped, unless the last erasure is too recent; gives whether it did. This node's clock decides,
+    /// since an idle ledger's time stands still, and erasing early does no harm.
+    pub(crate) async fn erase_due(&self, now: Timestamp) -> Result<bool, Error> {
+        let last = self.ledger.erasure()?;
+        let kept_from = self.ledger.kept_from()?.min(self.witness.kept_from()?);
+        let is_recent = Duration::from_millis(now.distance(last.began).millis()) < self.pause();
+        if last.kept_from == kept_from || is_recent || !self.ledger.erase_dropped().await? {
+            return Ok(false);
+        }
+        self.witness.erase_dropped().await?;
+        self.ledger.put_erasure(Erasure { began: now, kept_from }).await?;
+        info!("dropped bytes were erased from the files");
+        Ok(true)
     }
 
     /// Drops all that is due now, one step after the other: what waits for the ledger comes in between.
@@ -104,7 +141,7 @@ impl Service {
 
     /// Drops what the witness store has of exchanges without a verdict whose deadlines are as long ago; reads so many records at a time.
     pub(crate) async fn drop_undecided(&self, most: usize) -> Result<(), Error> {
-        let now = self.ledger.state().time;
+        let now = self.ledger.retention_time();
         for column in witness::store::Store::SIGNED {
             let mut next = Some(Vec::new());
             while let Some(from) = next {
@@ -128,6 +165,7 @@ impl Service {
                 let Ok(looked) = looked.await else { return Ok(()) };
                 let (due, after) = looked?;
                 if !due.is_empty() {
+                    self.ledger.put_erasure(Erasure { kept_from: 0, ..self.ledger.erasure()? }).await?;
                     self.witness.drop_signed(&due, self.witness.kept_from()?).await?;
                 }
                 next = after;

@@ -213,6 +213,13 @@ impl Database {
         Ok(Entries { db, inner: db.db.iterator_cf_opt(db.column(column)?, read, mode(order)) })
     }
 
+    /// The entries from `from` on, ascending, for whoever reads many of them once.
+    pub(super) fn scan(&self, column: Column, from: &[u8]) -> Result<Entries<'_>, Error> {
+        let (db, mut read) = (&self.0, bounded(from, None));
+        read.fill_cache(false);
+        Ok(Entries { db, inner: db.db.iterator_cf_opt(db.column(column)?, read, IteratorMode::Start) })
+    }
+
     /// The entries whose keys begin with `prefix`.
     ///
     /// # Errors
@@ -239,6 +246,7 @@ impl Database {
     ///
     /// If there is no such column, or the disk fails.
     pub fn reclaim(&self, column: Column, last: &[u8]) -> Result<(), Error> {
+        self.flush_all()?;
         let (db, column) = (&self.0.db, self.0.column(column)?);
         // Files that hold nothing else go at once, also those that end with `last`; what shares a file with entries that stay is rewritten.
         db.delete_file_in_range_cf(column, &[][..], last).map_err(|error| self.0.error(&error))?;
@@ -258,14 +266,53 @@ impl Database {
         from: Option<&[u8]>,
         to: Option<&[u8]>,
     ) -> Result<(), Error> {
-        // The write-ahead log is shared: it goes only when every column is flushed.
-        for column in &self.0.columns {
-            self.0.db.flush_cf(self.0.column(*column)?).map_err(|error| self.0.error(&error))?;
-        }
+        self.flush_all()?;
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.0.db.compact_range_cf_opt(self.0.column(column)?, from, to, &options);
         Ok(())
+    }
+
+    /// [`Self::erase_old_versions`] for a whole column whose keys begin with a hash. It works in slices, so that dropping
+    /// the future leaves only seconds of work behind.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such column, or the disk fails.
+    pub async fn erase_column(&self, column: Column) -> Result<(), Error> {
+        const SLICE_BYTES: u64 = 256 << 20;
+        const PREFIXES: u64 = 1 << 16;
+        let bytes = self.0.db.property_int_value_cf(self.0.column(column)?, "rocksdb.total-sst-files-size");
+        let slices = (bytes.ok().flatten().unwrap_or_default() / SLICE_BYTES).clamp(1, PREFIXES);
+        let bound = |slice: u64| {
+            u16::try_from(slice * PREFIXES / slices).ok().map(|prefix| prefix.to_be_bytes().to_vec())
+        };
+        for slice in 0..slices {
+            let (from, to) = (bound(slice), bound(slice + 1));
+            self.blocking(move |database| {
+                database.erase_old_versions(column, from.as_deref(), to.as_deref())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Runs `work` on a thread that may block.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let database = self.clone();
+        let done = tokio::task::spawn_blocking(move || work(&database)).await;
+        done.unwrap_or_else(|error| Err(Error::io(self.path(), &error.into())))
+    }
+
+    /// Has the write-ahead log deleted. It is shared, so it goes only when every column is flushed.
+    fn flush_all(&self) -> Result<(), Error> {
+        let flush = |column: &Column| {
+            self.0.db.flush_cf(self.0.column(*column)?).map_err(|error| self.0.error(&error))
+        };
+        self.0.columns.iter().try_for_each(flush)
     }
 
     /// Makes another database at `path`, with all that is in this one now. They share files on disk, none of which ever changes.

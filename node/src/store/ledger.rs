@@ -11,6 +11,7 @@
 //! ([`Ledger::commit`]). So it does where what was written last is damaged. But of a snapshot a beginning is no ledger, and does not
 //! open ([`Ledger::open`]; `the_beginning_of_a_snapshot_is_no_ledger`).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -23,7 +24,7 @@ use fairpost_proto::merkle::{Frontier, Nodes};
 use fairpost_proto::threshold::Token;
 use fairpost_proto::view::View;
 use parking_lot::RwLock;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::generation::Generation;
 use super::revocations::{self, Revoked};
@@ -89,6 +90,10 @@ struct Inner {
     room: RwLock<(Takes, u64)>,
     tenure: Tenure,
     revoked: Revoked,
+    /// While certificates are swept: those for which no record has been found yet.
+    unused: parking_lot::Mutex<HashSet<Digest>>,
+    /// Retention goes by this time, in milliseconds, where it is later than the ledger's.
+    advanced: AtomicU64,
 }
 
 impl Ledger {
@@ -118,6 +123,8 @@ impl Ledger {
             room,
             tenure: Tenure::default(),
             revoked,
+            unused: parking_lot::Mutex::default(),
+            advanced: AtomicU64::default(),
         })))
     }
 
@@ -146,6 +153,15 @@ impl Ledger {
 
     pub(super) fn home(&self) -> &Home {
         &self.0.home
+    }
+
+    /// Keeps entries from being committed or undone.
+    pub(super) async fn pause(&self) -> MutexGuard<'_, ()> {
+        self.0.changing.lock().await
+    }
+
+    pub(super) fn unused(&self) -> parking_lot::MutexGuard<'_, HashSet<Digest>> {
+        self.0.unused.lock()
     }
 
     pub(super) fn generation(&self) -> Arc<Generation> {
@@ -210,6 +226,11 @@ impl Ledger {
         revocations::all(&self.generation().database)
     }
 
+    /// When a certificate that is revoked was recorded as such, if that is known.
+    pub fn revoked_at(&self, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
+        revocations::recorded(&self.generation().database, certificate)
+    }
+
     /// Tells the sequence of the last entry, whenever there is another.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.0.sequence.subscribe()
@@ -259,7 +280,7 @@ impl Ledger {
         let mut rounds = Vec::new();
         if last.leaf.round > Round::FIRST {
             for stored in current.database.prefix(EARLIER, id.as_bytes(), Order::Ascending)? {
-                rounds.push(unpack(&current.database, id, &stored?.1)?);
+                rounds.extend(read(&current.database, EARLIER, &stored?.0, id)?);
             }
         }
         rounds.push(last);
@@ -333,6 +354,7 @@ impl Ledger {
             self.home().folder().raise()?;
         }
         if let Some(applied) = applied {
+            self.keep_certificates_of(&applied.exchanges);
             put_applied(&mut ops, &self.generation().database, applied)?;
         }
         self.write(ops, Durability::Buffered).await?;
@@ -406,14 +428,25 @@ impl Ledger {
         kept_from(&self.generation().database)
     }
 
-    /// Drops the signed bytes of exchanges whose verdict is older than `retention`, by the ledger's time; looks at so
+    /// The time by which retention goes: the ledger's own, unless it was advanced.
+    pub fn retention_time(&self) -> Timestamp {
+        let advanced = Timestamp::from_millis(self.0.advanced.load(Ordering::SeqCst));
+        self.0.state.read().time.max(advanced.unwrap_or(Timestamp::EPOCH))
+    }
+
+    /// Has retention go on in a ledger that gets no more entries. It is not stored.
+    pub fn advance_retention_time(&self, now: Timestamp) {
+        self.0.advanced.fetch_max(now.millis(), Ordering::SeqCst);
+    }
+
+    /// Drops the signed bytes of exchanges whose verdict is older than `retention`, by [`Self::retention_time`]; looks at so
     /// many exchanges, and a block more. Does nothing while a snapshot is read: it promises what was there when it began.
     pub async fn drop_due(&self, retention: Span, most: usize) -> Result<Step, Error> {
         if self.check_room(Takes::NothingNew).is_err() {
             return Ok(Step { dropped: 0, more: false });
         }
         let _changing = self.0.changing.lock().await;
-        let (generation, now) = (self.generation(), self.state().time);
+        let (generation, now) = (self.generation(), self.retention_time());
         let database = &generation.database;
         let mut step = Step { dropped: 0, more: false };
         if self.0.read.load(Ordering::SeqCst) > 0 {
@@ -598,8 +631,14 @@ pub(super) fn standing(database: &Database, id: &ExchangeId) -> Result<Option<St
 }
 
 pub(super) fn exchange(database: &Database, id: &ExchangeId) -> Result<Option<Exchange>, Error> {
-    let record = database.get(EXCHANGES, id.as_bytes())?;
-    record.map(|record| unpack(database, id, &record)).transpose()
+    read(database, EXCHANGES, id.as_bytes(), id)
+}
+
+/// The record under this key, with its certificates.
+fn read(database: &Database, column: Column, key: &[u8], id: &ExchangeId) -> Result<Option<Exchange>, Error> {
+    let attempt = || database.get(column, key)?.map(|record| unpack(database, id, &record)).transpose();
+    // Retention may drop the record, and then its certificates, between the two reads.
+    attempt().or_else(|_| attempt())
 }
 
 /// The exchange as this round had it, and the column that has it.
@@ -612,8 +651,7 @@ pub(super) fn of_round(
     if let Some((exchange, _)) = &last
         && exchange.leaf.round != round
     {
-        let record = database.get(EARLIER, round_key(id, round))?;
-        return record.map(|record| Ok((unpack(database, id, &record)?, EARLIER))).transpose();
+        return Ok(read(database, EARLIER, &round_key(id, round), id)?.map(|exchange| (exchange, EARLIER)));
     }
     Ok(last)
 }
@@ -660,7 +698,7 @@ fn put_applied(ops: &mut Ops, database: &Database, applied: &Applied) -> Result<
 
 pub(super) fn put_block(ops: &mut Ops, block: &Block) {
     ops.put(BLOCKS, block.sequence.to_be_bytes(), block.to_bytes());
-    revocations::put(ops, &block.revocations);
+    revocations::put(ops, &block.revocations, block.time);
 }
 
 pub(super) fn put_nodes(ops: &mut Ops, nodes: &[(u8, u64, Digest)]) {
@@ -747,6 +785,6 @@ fn parse_block(database: &Database, bytes: Option<Vec<u8>>) -> Result<Option<Blo
     bytes.map(|bytes| parse(database, Block::parse(&bytes))).transpose()
 }
 
-fn parse<T>(database: &Database, record: Result<T, crate::ledger::Error>) -> Result<T, Error> {
+pub(super) fn parse<T>(database: &Database, record: Result<T, crate::ledger::Error>) -> Result<T, Error> {
     record.map_err(|error| Error::Corrupt { path: database.path().to_owned(), reason: error.to_string() })
 }

@@ -37,6 +37,7 @@ mod archive;
 #[cfg(test)]
 mod compatibility;
 mod database;
+mod erasure;
 mod error;
 mod find;
 mod folder;
@@ -54,6 +55,7 @@ mod writer;
 
 pub use archive::{Archive, Archived};
 pub use database::{Column, Database, Entries, KeyValue, Memory, Order, View};
+pub use erasure::Erasure;
 pub use error::Error;
 pub use folder::{Folder, Identity};
 pub use generation::{Home, Ready, Staging};

@@ -135,6 +135,24 @@ pub(super) fn unpack<E: From<Error>>(
     Ok(exchange)
 }
 
+/// Calls `found` with the digest of each certificate that was taken out of a record.
+pub(super) fn certificates(record: &[u8], found: &mut dyn FnMut(&Digest)) -> Result<(), Error> {
+    let mut reader = Reader::new(record);
+    if reader.array("an exchange", 8)? == 8 {
+        return Ok(());
+    }
+    read_head(&mut reader)?;
+    let mut note = |digest: &Digest| {
+        found(digest);
+        Ok::<_, Error>(Vec::new())
+    };
+    read_parts(&mut reader, &mut note)?;
+    if !reader.null() {
+        read_parts(&mut reader, &mut note)?;
+    }
+    Ok(())
+}
+
 type Head = (Round, Verdict, fairpost_proto::ids::Timestamp, u64, u32);
 
 fn read_head(reader: &mut Reader<'_>) -> Result<Head, cbor::Error> {

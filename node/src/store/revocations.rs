@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use fairpost_proto::ids::Digest;
+use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::revocation::ApprovedRevocation;
 use parking_lot::RwLock;
 
@@ -11,6 +11,8 @@ use super::{Database, Error, Ops, Order};
 
 /// Before the SHA-256 of a certificate: how it was revoked.
 const REVOKED: &[u8] = b"revoked ";
+/// Before the SHA-256 of a certificate: the time of the entry that revoked it.
+const RECORDED: &[u8] = b"revocation time ";
 
 /// The certificates, in memory: each command asks for them.
 pub(super) struct Revoked(RwLock<HashSet<Digest>>);
@@ -58,10 +60,17 @@ pub(super) fn all(database: &Database) -> Result<Vec<Vec<u8>>, Error> {
     all.map(|revocation| Ok(revocation?.1.into_vec())).collect()
 }
 
-pub(super) fn put(ops: &mut Ops, revocations: &[Vec<u8>]) {
+/// When a certificate that is revoked was recorded as such; none if a version before 0.2.0 did that.
+pub(super) fn recorded(database: &Database, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
+    let millis = database.get(META, [RECORDED, certificate.as_bytes()].concat())?;
+    Ok(millis.and_then(|millis| Timestamp::from_millis(u64::from_be_bytes(millis.try_into().ok()?))))
+}
+
+pub(super) fn put(ops: &mut Ops, revocations: &[Vec<u8>], time: Timestamp) {
     for revocation in revocations {
-        if let Some(key) = key(revocation) {
-            ops.put(META, key, revocation.clone());
+        if let Some(certificate) = certificate(revocation) {
+            ops.put(META, [REVOKED, certificate.as_bytes()].concat(), revocation.clone());
+            ops.put(META, [RECORDED, certificate.as_bytes()].concat(), time.millis().to_be_bytes().to_vec());
         }
     }
 }

@@ -35,6 +35,7 @@ impl Ledger {
     }
 
     async fn undo_with(&self, to: u64, position: Bytes, membership: Option<Bytes>) -> Result<(), Error> {
+        let _paused = self.pause().await;
         let generation = self.generation();
         let (database, mut ops) = (&generation.database, Ops::new());
         let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };

@@ -408,6 +408,14 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
+    /// Erases from the files what [`Self::drop_signed`] has dropped.
+    pub async fn erase_dropped(&self) -> Result<(), Error> {
+        for column in Self::SIGNED {
+            self.database.erase_column(column).await?;
+        }
+        Ok(())
+    }
+
     /// Sequence of the last entry that a ballot was chosen for; 0 before the first.
     pub fn last_chosen(&self) -> Result<u64, Error> {
         let last = self.database.last(BALLOTS)?;

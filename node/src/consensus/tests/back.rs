@@ -640,6 +640,23 @@ async fn what_the_ledger_drops_the_witness_store_drops_too() {
 }
 
 #[tokio::test]
+async fn erasures_are_rare_and_only_after_a_drop() {
+    let node = Node::with(ENTRIES).await;
+    // Each is a new service, as after a restart. The pause is ten seconds.
+    let retention = || node.retention(Span::from_seconds(300));
+    let drop_until = async |seconds: u64| {
+        node.ledger.advance_retention_time(after(300 + seconds));
+        retention().drop_due().await.unwrap();
+    };
+    let erases = async |seconds| retention().erase_due(after(seconds)).await.unwrap();
+    assert!(!erases(0).await);
+    drop_until(13).await;
+    assert!(erases(0).await && !erases(50).await);
+    drop_until(15).await;
+    assert!(!erases(9).await && erases(10).await);
+}
+
+#[tokio::test]
 async fn what_never_got_a_verdict_is_dropped_too() {
     let mut node = Node::with(ENTRIES).await;
     let id = |number| node.world.exchange(number);

@@ -1,0 +1,77 @@
+//! After the retention, people are in no file of any server.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use fairpost_proto::ids::{Protocol, Span};
+use fairpost_tests::{Cluster, People, Settings, certified, eventually, open, prove};
+
+/// Receipts come within twice the skew of their deadline, so the witness store keeps them as well.
+const SHORT: Settings = Settings {
+    faults: None,
+    nodes: 4,
+    skew_millis: 20_000,
+    grace_millis: 1000,
+    longest_lifetime_seconds: 15,
+    retention_seconds: 16,
+    level: None,
+    patient: false,
+};
+
+/// Names without repetitions: LZ4 leaves their first occurrence in a block as it is.
+const NAMES: [&str; 2] = ["q7zk2vxw9jh4", "m3yfb8tgu5rd"];
+
+/// The files below `path` that have one of the names. None if a server deleted one meanwhile.
+fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
+    if path.is_dir() {
+        let below = fs::read_dir(path).ok()?.map(|entry| files_with_names(&entry.ok()?.path()));
+        return Some(below.collect::<Option<Vec<_>>>()?.concat());
+    }
+    if path.ends_with("reserve") {
+        return Some(Vec::new());
+    }
+    let text = String::from_utf8_lossy(&fs::read(path).ok()?).into_owned();
+    Some(NAMES.iter().any(|name| text.contains(name)).then(|| path.to_owned()).into_iter().collect())
+}
+
+/// Opens and proves a mail through this node, unless the machine is too busy for its short lifetime.
+async fn exchange(cluster: &Cluster, people: &People, node: usize) -> Option<()> {
+    let client = cluster.client(node).unwrap();
+    let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(15)).unwrap();
+    let opened = open(&client, people, &mut sealed).await;
+    let proved = prove(&client, people, &mut sealed).await;
+    (fairpost::now() < sealed.terms().expires).then(|| _ = (opened.unwrap(), proved.unwrap()))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_file_has_an_address_after_the_retention() {
+    let mut cluster = Cluster::start(SHORT).await.unwrap();
+    let person =
+        |name| certified(&cluster.ca(), &format!("{name}@example.org"), 365, fairpost::now()).unwrap();
+    let [sender, recipient] = NAMES.map(person);
+    let (people, others) = (People { sender, recipient }, People::new(&cluster).unwrap());
+    let data: Vec<_> = cluster.nodes.iter().map(|node| node.config.with_file_name("data")).collect();
+    for node in 0..2 {
+        Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, node).await))
+            .await
+            .unwrap();
+    }
+    // A restart moves the write-ahead logs into compressed files, in which the search must find the names too.
+    cluster.stop(1).await.unwrap();
+    cluster.launch(1).unwrap();
+    cluster.ready(1).await.unwrap();
+    let found = eventually("a search", async || files_with_names(&data[1].join("ledger"))).await.unwrap();
+    assert!(!found.is_empty(), "the search finds nothing");
+
+    // Other people's mails move the ledger's time on, and keep their proofs.
+    let mut left = Vec::new();
+    let erased = async || {
+        exchange(&cluster, &others, 0).await?;
+        left = data.iter().map(|data| files_with_names(data)).collect::<Option<Vec<_>>>()?.concat();
+        left.is_empty().then_some(())
+    };
+    let erased = Box::pin(eventually("the erasure", erased)).await;
+    assert!(erased.is_ok(), "{left:#?}");
+    // Their certificates are stored again when they come back.
+    Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, 2).await)).await.unwrap();
+}
