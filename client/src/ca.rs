@@ -183,7 +183,9 @@ pub fn issue_for_key(
 ) -> Result<String, Error> {
     let ca_key = read_key(&folder.join(KEY))?;
     let path = folder.join(CERTIFICATE);
-    let text = fs::read_to_string(&path).map_err(|source| Error::Io { path: path.clone(), source })?;
+    let text = fairpost_proto::armor::text(
+        &fs::read(&path).map_err(|source| Error::Io { path: path.clone(), source })?,
+    );
     let not_after = anchor_end(&path, &text)?;
     let mut parameters = parameters(address.as_str(), now, days);
     if now.plus(days_span(days)) > not_after {

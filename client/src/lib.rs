@@ -31,6 +31,8 @@
 //! - Memory does not grow with a mail: what must be kept is in [`spool`].
 
 pub mod address;
+#[doc(hidden)]
+pub mod arguments;
 pub mod ca;
 pub mod card;
 pub mod certificate;

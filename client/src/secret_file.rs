@@ -20,6 +20,7 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use fairpost_api::platform;
 use fairpost_proto::armor;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::{NamedTempFile, TempPath};
@@ -49,7 +50,9 @@ pub enum Error {
         path: PathBuf,
     },
     /// Others than its owner may read or write it.
-    #[error("{path} has mode {mode:04o}, and it holds a secret: run chmod 600 {path}")]
+    #[error(
+        "{path} has mode {mode:04o}, and it holds a secret: run chmod 600 {path}, or name its group in FAIRPOST_SECRETS_GROUP"
+    )]
     Mode {
         /// The file.
         path: PathBuf,
@@ -227,7 +230,7 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
         return Err(io(io::ErrorKind::IsADirectory.into()));
     }
     let mode = metadata.mode() & 0o7777;
-    if mode & 0o077 != 0 {
+    if !platform::is_private(&metadata) {
         return Err(Error::Mode { path: path.to_owned(), mode });
     }
     if metadata.len() > MAX_BYTES {

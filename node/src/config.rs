@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use fairpost_api::platform;
 use fairpost_proto::armor;
 use figment::Figment;
 use figment::providers::{Env, Format, Toml};
@@ -324,6 +325,14 @@ fn default_share() -> PathBuf {
     "share.toml".into()
 }
 
+/// Logs the variables that look like configuration and are ignored.
+pub fn warn_of_ignored_variables() {
+    let ignored = platform::service_links(ENVIRONMENT).join(", ");
+    if !ignored.is_empty() {
+        tracing::warn!(ignored, "variables that Kubernetes sets for a Service are no configuration");
+    }
+}
+
 impl Config {
     /// Reads the configuration at `path`; its paths come back resolved.
     pub fn load(path: &Path) -> Result<Self, Error> {
@@ -349,9 +358,9 @@ impl Config {
         if size > MAX_BYTES {
             return Err(conflict(format!("it has {size} bytes, at most {MAX_BYTES} are read")));
         }
-        let figment = Figment::new()
-            .merge(SavedToml::file_exact(path))
-            .merge(Env::prefixed(ENVIRONMENT).ignore(OWN).split("__"));
+        let environment =
+            Env::prefixed(ENVIRONMENT).ignore(OWN).filter(|key| !platform::is_service_link(key.as_str()));
+        let figment = Figment::new().merge(SavedToml::file_exact(path)).merge(environment.split("__"));
         let mut config: Self = figment
             .extract()
             .map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;

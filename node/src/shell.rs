@@ -39,6 +39,7 @@ pub(crate) struct Man {
 
 impl Man {
     pub(crate) fn run(self) -> anyhow::Result<()> {
+        anyhow::ensure!(self.out.as_os_str() != "-", "--out can't be standard output: give a name");
         clap_mangen::generate_to(Arguments::command(), &self.out)
             .with_context(|| self.out.display().to_string())
     }

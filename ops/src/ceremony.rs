@@ -380,7 +380,7 @@ fn describe(
             Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) => {
                 problems.push(format!("{name}: {}", explain(status)));
             }
-            Err(_) => problems.push(format!("{name} does not answer")),
+            Err(status) => problems.push(format!("{name} does not answer: {}", explain(status))),
             Ok(progress) if progress.trust.is_empty() && !about(proposal, progress) => {
                 problems.push(format!("{name} has another proposal"));
             }

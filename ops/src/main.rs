@@ -6,6 +6,7 @@ mod verbs;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, Parser};
+use fairpost::arguments::refuse_dash;
 use shared::{ERROR, Failure, USAGE, tell};
 
 /// All verbs, in the order of the help.
@@ -60,7 +61,7 @@ const fn verb<V: Verb>(name: &'static str) -> Entry {
 }
 
 fn main() -> ExitCode {
-    let arguments = match command().try_get_matches() {
+    let arguments = match refuse_dash(command()).try_get_matches() {
         Ok(arguments) => arguments,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { 0 };
@@ -108,6 +109,24 @@ mod tests {
         }
         command().debug_assert();
         check(&command());
+    }
+
+    #[test]
+    fn a_dash_is_a_stream_or_wrong_usage() {
+        let parse = |line: &str| {
+            refuse_dash(command()).try_get_matches_from(format!("fairpostctl {line}").split(' '))
+        };
+        for line in
+            ["init --dir -", "operator new --out -", "change approve -", "status --cluster -", "man --out -"]
+        {
+            let error = parse(line).unwrap_err().to_string();
+            assert!(error.contains("give a name"), "{line}: {error}");
+        }
+        for line in
+            ["evidence verify --cluster c -", "share copy --config c --passphrase-file -", "init --dir ./-"]
+        {
+            parse(line).unwrap();
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@
 
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
@@ -64,7 +64,7 @@ pub struct Options {
     pub name: String,
     /// Where members and clients reach it: host and port.
     pub address: String,
-    /// Where it listens; none: on all addresses of the machine, at the port of `address`.
+    /// Where it listens; none: on all IPv4 and IPv6 addresses of the machine, at the port of `address`.
     pub listen: Option<SocketAddr>,
     /// The folder for what the server writes itself, if not `folder`; it need not exist.
     pub state: Option<PathBuf>,
@@ -116,7 +116,7 @@ fn make(options: &Options, joins: Option<&Joins>, now: Timestamp) -> Result<Memb
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     let port = port.parse().unwrap_or_default();
-    let listen = listen.unwrap_or(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port));
+    let listen = listen.unwrap_or(SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port));
     let metrics = listen
         .port()
         .checked_add(METRICS_OFFSET)

@@ -5,7 +5,7 @@
 //! A file is replaced as a whole, synced, and read again as the node would read it; a passphrase goes to the node that needs it, over
 //! TLS that is pinned to its identity, and nowhere else.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -323,10 +323,9 @@ fn unarmored(path: &Path, label: &'static str) -> Result<Zeroizing<Vec<u8>>, Err
 /// The member, where its own machine reaches it.
 pub(crate) fn at_home(config: &Config, member: &Member) -> Member {
     let mut address = config.listen;
-    match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
-        IpAddr::V6(ip) if ip.is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
-        _ => {}
+    // `[::]` serves both families, and only IPv4 where the machine has no IPv6.
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     Member { address: address.to_string(), ..member.clone() }
 }

@@ -5,7 +5,7 @@ use std::{env, error, fs};
 
 use prost::Message as _;
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "fairpost/v1/admin.proto",
     "fairpost/v1/audit.proto",
     "fairpost/v1/ceremony.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 9] = [
     "fairpost/v1/exchange.proto",
     "fairpost/v1/history.proto",
     "fairpost/v1/peer.proto",
+    "fairpost/v1/revocations.proto",
 ];
 
 fn main() -> Result<(), Box<dyn error::Error>> {

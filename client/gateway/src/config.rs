@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use fairpost::armor;
+use fairpost_api::platform;
 use figment::Figment;
 use figment::providers::{Env, Format as _, Toml};
 use serde::{Deserialize, Serialize};
@@ -139,7 +140,12 @@ impl Config {
             return Err(Error::Conflict { path: path.to_owned(), problem });
         }
         let text = armor::text(&std::fs::read(path).map_err(io)?);
-        let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS).split("__");
+        let ignored = platform::service_links(ENVIRONMENT).join(", ");
+        if !ignored.is_empty() {
+            tracing::warn!(ignored, "variables that Kubernetes sets for a Service are no configuration");
+        }
+        let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
+        let environment = environment.filter(|key| !platform::is_service_link(key.as_str())).split("__");
         let config = Figment::new().merge(Toml::string(&text)).merge(environment).extract();
         let mut config: Self =
             config.map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;

@@ -8,11 +8,13 @@ use std::fmt;
 
 use age::secrecy::SecretString;
 use age::{DecryptError, scrypt};
+use fairpost_proto::armor;
 use zeroize::{Zeroize as _, Zeroizing};
 
 /// scrypt's work factor, as a power of two: 128 MiB, and about half a second.
 const WORK: u8 = 17;
 const MAX_WORK: u8 = 18;
+const BOM: &str = "\u{FEFF}";
 const MAX_BYTES: usize = 1024;
 
 /// Why a passphrase is none, or does not open what it should.
@@ -40,6 +42,9 @@ impl fmt::Debug for Passphrase {
 impl Passphrase {
     /// From the content of a file or what was typed; one line end at the end does not belong to it.
     pub fn new(content: &[u8]) -> Result<Self, Error> {
+        let wide =
+            matches!(content, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]).then(|| armor::secret_text(content));
+        let content = wide.as_ref().map_or(content, |text| text.as_bytes());
         let content = content.strip_suffix(b"\n").unwrap_or(content);
         let content = content.strip_suffix(b"\r").unwrap_or(content);
         if content.is_empty() || content.len() > MAX_BYTES {
@@ -66,7 +71,19 @@ impl Passphrase {
         age::encrypt(&recipient, secret).map_err(|error| Error::Damaged(error.to_string()))
     }
 
+    /// A UTF-8 byte order mark makes no difference. It is not simply stripped, since released versions encrypted with it.
     pub(crate) fn decrypt(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
+        match self.decrypt_exactly(encrypted) {
+            Err(Error::Wrong) => {
+                let text = self.reveal();
+                let other = text.strip_prefix(BOM).map_or_else(|| [BOM, text].concat(), str::to_owned);
+                Self(other.into()).decrypt_exactly(encrypted)
+            }
+            decrypted => decrypted,
+        }
+    }
+
+    fn decrypt_exactly(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
         let mut identity = scrypt::Identity::new(self.0.clone());
         identity.set_max_work_factor(MAX_WORK);
         match age::decrypt(&identity, encrypted) {
@@ -95,6 +112,15 @@ mod tests {
             assert!(one.decrypt(&encrypted[..end]).is_err());
         }
         assert_eq!(format!("{one:?}"), "Passphrase(…)");
+    }
+
+    #[test]
+    fn a_byte_order_mark_makes_no_difference() {
+        let (plain, marked) =
+            (Passphrase::new(b"one").unwrap(), Passphrase::new("\u{FEFF}one\r\n".as_bytes()).unwrap());
+        assert!(plain.decrypt(&marked.encrypt(b"secret").unwrap()).is_ok());
+        assert!(marked.decrypt(&plain.encrypt(b"secret").unwrap()).is_ok());
+        assert_eq!(Passphrase::new(b"\xFF\xFEo\0n\0e\0\r\0\n\0").unwrap().reveal(), "one");
     }
 
     #[test]

@@ -14,6 +14,8 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
+use fairpost_api::platform;
+use fairpost_proto::armor;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use zeroize::Zeroizing;
 
@@ -26,14 +28,9 @@ const MAX_BYTES: u64 = 64 * 1024;
 /// files anew each time that it is asked, and there what was read has to do.
 const AGAIN: usize = 20;
 
-/// Reads a secret file of text, if nobody but its owner may.
+/// Reads a secret file of text, whatever encoding it was saved in, if nobody but its owner may.
 pub fn read_private(path: &Path) -> Result<Zeroizing<String>, Error> {
-    let bytes = read_secret(path, MAX_BYTES)?;
-    let text = std::str::from_utf8(&bytes).map_err(|error| {
-        let source = std::io::Error::new(std::io::ErrorKind::InvalidData, error);
-        Error::Io { path: path.to_owned(), source }
-    })?;
-    Ok(Zeroizing::new(text.to_owned()))
+    Ok(armor::secret_text(&read_secret(path, MAX_BYTES)?))
 }
 
 /// Reads a passphrase from its file, if nobody but its owner may.
@@ -59,7 +56,7 @@ fn read_once(path: &Path, most: u64) -> Result<(File, Zeroizing<Vec<u8>>), Error
     let io = |source| Error::Io { path: path.to_owned(), source };
     let metadata = fs::metadata(path).map_err(io)?;
     let mode = metadata.permissions().mode() & 0o7777;
-    if mode & 0o077 != 0 && !credential::is_private(path, &metadata) {
+    if !platform::is_private(&metadata) && !credential::is_private(path, &metadata) {
         return Err(Error::Mode { path: path.to_owned(), mode });
     }
     // Room for all of it: growing would leave copies behind.

@@ -36,7 +36,10 @@ use crate::config::credential;
 pub enum Error {
     #[error("the file {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    #[error("the file {path} has mode {mode:04o}; it holds a secret: run `chmod 0600` on it")]
+    #[error(
+        "the file {path} has mode {mode:04o}; it holds a secret: run `chmod 0600` on it. Where a platform sets \
+         the mode, close it to others and put the id of its group into FAIRPOST_SECRETS_GROUP"
+    )]
     Mode { path: PathBuf, mode: u32 },
     #[error("the file {path} has more than {most} bytes, which is more than any that belongs there")]
     TooLarge { path: PathBuf, most: u64 },

@@ -34,8 +34,8 @@ impl Redaction {
         for config in configs {
             let files = [&config.identity, &config.tls, &config.share];
             for path in files.into_iter().chain(&config.passphrase) {
-                let mut text = Zeroizing::new(String::new());
-                let read = File::open(path).and_then(|file| file.take(SECRET).read_to_string(&mut text));
+                let mut bytes = Zeroizing::new(Vec::new());
+                let read = File::open(path).and_then(|file| file.take(SECRET).read_to_end(&mut bytes));
                 if let Err(error) = read {
                     // Before the key ceremony there is no share; a credential is there when the node runs.
                     if error.kind() != io::ErrorKind::NotFound || credential::is(path) {
@@ -43,6 +43,7 @@ impl Redaction {
                     }
                     continue;
                 }
+                let text = fairpost_proto::armor::secret_text(&bytes);
                 let apart = |char: char| char.is_whitespace() || char == '"' || char == '\'';
                 let words = text.split(apart).filter(|word| word.len() >= WORD);
                 secrets.extend(words.map(|word| Zeroizing::new(word.to_owned())));

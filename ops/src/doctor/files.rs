@@ -10,7 +10,7 @@ use fairpost_node::store::Store;
 use fairpost_proto::ids::Timestamp;
 
 use super::{Check, Level};
-use crate::{settings, startup};
+use crate::{node, settings, startup};
 
 /// A certificate that ends within so many seconds should be renewed: 30 days.
 pub(super) const SOON: u64 = 30 * 86_400;
@@ -45,6 +45,14 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Check> {
         checks.push(certificate("TLS certificate", name, end, now, "`fairpostctl cert renew`"));
     }
     checks
+}
+
+/// The address that others have of a node: from the view, or from its card as long as it is in none.
+pub(super) fn advertised(path: &Path, config: &Config) -> Option<String> {
+    let trust = settings::read_trust(&config.trust).ok();
+    let member = trust.as_ref().and_then(|trust| trust.view().member_by_name(&config.name));
+    let card = || node::read_card(&path.with_file_name(node::CARD)).ok();
+    member.map(|(_, member)| member.clone()).or_else(card).map(|member| member.address)
 }
 
 /// The share, and the stores of a node that has used it.

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -32,15 +32,19 @@ const TIME: [&str; 5] = [
 ];
 
 /// Looks at the machine of this node.
-pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Check> {
+pub(super) async fn look(config: &Config, advertised: Option<String>, patience: Duration) -> Vec<Check> {
     let name = config.name.as_str();
     let mut checks = vec![room(config), speed(config)];
     checks.push(files(name, config.limits.connections as u64));
     checks.push(backlog(name));
-    let mut ports = vec![("port", config.listen)];
-    ports.extend(config.metrics_listen.map(|address| ("metrics port", address)));
-    for (what, address) in ports {
-        checks.push(port(what, name, address, patience).await);
+    let served = port("port", name, config.listen, patience).await;
+    let advertised = advertised.filter(|_| served.level == Level::Ok);
+    checks.push(served);
+    if let Some(advertised) = advertised {
+        checks.push(own_address(name, config.listen, &advertised, patience).await);
+    }
+    if let Some(address) = config.metrics_listen {
+        checks.push(port("metrics port", name, address, patience).await);
     }
     checks
 }
@@ -170,7 +174,13 @@ fn backlog(name: &str) -> Check {
 
 /// Whether somebody serves at this address, or could.
 async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Duration) -> Check {
-    let bound = match TcpListener::bind(address).await {
+    let mut bound = TcpListener::bind(address).await;
+    let has_failed = bound.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::AddrInUse);
+    if has_failed && address.ip() == Ipv6Addr::UNSPECIFIED {
+        // As the server does on a machine without IPv6.
+        bound = TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await;
+    }
+    let bound = match bound {
         Ok(_free) => {
             let advice = format!(
                 "start the node, if nothing above forbids it: `fairpostd run`, or `systemctl start fairpostd@{name}`"
@@ -191,11 +201,7 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
     }
     let mut near = address;
     if address.ip().is_unspecified() {
-        near.set_ip(if address.is_ipv4() {
-            std::net::Ipv4Addr::LOCALHOST.into()
-        } else {
-            std::net::Ipv6Addr::LOCALHOST.into()
-        });
+        near.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     match tokio::time::timeout(patience, TcpStream::connect(near)).await {
         Ok(Ok(_)) => Check::ok(what, name, format!("{address} is served")),
@@ -207,6 +213,22 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
             "see who has it: `ss -ltnp`",
         ),
     }
+}
+
+/// Whether a server that runs is reached at the address that others have of it.
+async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience: Duration) -> Check {
+    let what = "own address";
+    let problem = match tokio::time::timeout(patience, TcpStream::connect(advertised)).await {
+        Ok(Ok(_)) => return Check::ok(what, name, format!("it is reached at {advertised}")),
+        Ok(Err(error)) => error.to_string(),
+        Err(_elapsed) => "no answer".to_owned(),
+    };
+    let found = format!("it listens on {listen}, and is not reached at {advertised}: {problem}");
+    let advice = format!(
+        "check DNS, firewall and port forwarding; listen = \"[::]:{}\" serves IPv4 and IPv6. Behind NAT, try it from another machine",
+        listen.port()
+    );
+    Check::bad(Level::Warning, what, name, found, advice)
 }
 
 /// Whether something sets the clock.
@@ -259,6 +281,15 @@ mod tests {
         assert_eq!(port("port", "n1", address, patience).await.level, Level::Note);
         let elsewhere = "192.0.2.1:7000".parse().unwrap();
         assert_eq!(port("port", "n1", elsewhere, patience).await.level, Level::Failure);
+    }
+
+    #[tokio::test]
+    async fn an_address_of_another_family_is_a_warning() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (listen, patience) = (listener.local_addr().unwrap(), Duration::from_secs(60));
+        assert_eq!(own_address("n1", listen, &listen.to_string(), patience).await.level, Level::Ok);
+        let check = own_address("n1", listen, &format!("[::1]:{}", listen.port()), patience).await;
+        assert!(check.level == Level::Warning && check.advice.contains("[::]"), "{check:?}");
     }
 
     #[test]

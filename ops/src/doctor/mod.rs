@@ -9,7 +9,7 @@
 //! | where | what is looked at |
 //! |---|---|
 //! | files (`files`) | configuration, keys, modes, the share, the witness store, certificates |
-//! | machine (`machine`) | room and speed of the disk, kernel limits, time service, ports |
+//! | machine (`machine`) | room and speed of the disk, kernel limits, time service, ports, its own address |
 //! | cluster (`cluster`) | each member: reached from here, ready, version, clock; quorum and alarms |
 
 mod cluster;
@@ -175,7 +175,7 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
             }
         };
         checks.extend(files::look(path, &config, now));
-        checks.extend(machine::look(&config, subject.patience).await);
+        checks.extend(machine::look(&config, files::advertised(path, &config), subject.patience).await);
         // A member may ask the others as well: by its newest server, from which all earlier ones are found.
         if subject.cluster.is_none()
             && let Ok(mut cluster) = Cluster::open(&config.trust, &config.identity, subject.patience)

@@ -4,6 +4,8 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use fairpost_api::platform;
+
 use super::Error;
 
 /// What was created, newest last.
@@ -17,8 +19,7 @@ impl Files {
         let io = |source| Error::Io { path: root.to_owned(), source };
         let mut files = Self { created: vec![] };
         if root.exists() {
-            if let Some(found) = fs::read_dir(root).map_err(io)?.next() {
-                let found = found.map_err(io)?.file_name().to_string_lossy().into_owned();
+            if let Some(found) = platform::first_entry(root).map_err(io)? {
                 return Err(Error::NotEmpty { folder: root.to_owned(), found });
             }
         } else {

@@ -4,3 +4,5 @@
 mod hostile;
 #[cfg(test)]
 mod init;
+#[cfg(test)]
+mod platform;

@@ -4,8 +4,10 @@
 //!   for `fairpost-proto` to read.
 //! - [`tls`]: who is at the other end. Node, SDK and operators' tools share it.
 //! - [`limits`]: the largest messages, to be set on clients and servers.
+//! - [`platform`]: what all programs must tolerate in a container.
 
 pub mod limits;
+pub mod platform;
 pub mod tls;
 
 /// Package `fairpost.v1`.
@@ -46,6 +48,7 @@ mod tests {
                 "Exchange",
                 "History",
                 "Peer",
+                "Revocations",
                 "Tokens"
             ]
         );

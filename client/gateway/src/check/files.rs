@@ -88,7 +88,7 @@ fn data(config: &Config) -> Finding {
     if folder != config.data {
         return check.is(Level::Note, "it is not there yet", "the gateway makes it at its first start");
     }
-    if found.mode() & 0o077 != 0 {
+    if !fairpost_api::platform::is_private(&found) {
         let advice = format!("chmod 700 {name}");
         return check.is(
             Level::Warning,

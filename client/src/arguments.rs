@@ -1,0 +1,28 @@
+//! What `-` means in the path arguments of Fairpost's commands. No part of the SDK.
+
+use std::path::{Path, PathBuf};
+
+use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
+use clap::{Arg, Command};
+
+/// For a path that can't be standard input or output: `-` is wrong usage there, and no name.
+pub fn named() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| {
+        if path == Path::new("-") {
+            Err("it can't be standard input or output here: give a name")
+        } else {
+            Ok(path)
+        }
+    })
+}
+
+/// Has every path argument of a command and its verbs refuse `-`, unless its help offers standard input or output.
+pub fn refuse_dash(command: Command) -> Command {
+    let refuse = |argument: Arg| {
+        let is_path = argument.get_value_parser().type_id() == ValueParser::path_buf().type_id();
+        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+        let streams = help.contains("standard input") || help.contains("standard output");
+        if is_path && !streams { argument.value_parser(named()) } else { argument }
+    };
+    command.mut_args(refuse).mut_subcommands(refuse_dash)
+}

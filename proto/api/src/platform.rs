@@ -1,0 +1,68 @@
+//! What container platforms put into a program's environment and volumes unasked.
+
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::{env, io};
+
+/// The variable with the numeric id of a group that may read and write secret files, such as a pod's `fsGroup`.
+pub const SECRETS_GROUP: &str = "FAIRPOST_SECRETS_GROUP";
+
+/// What file systems keep in the root of an otherwise empty volume.
+const VOLUME_ENTRIES: [&str; 3] = ["lost+found", ".snapshot", ".zfs"];
+
+/// Whether nobody has access to this file but its owner and the group in [`SECRETS_GROUP`].
+pub fn is_private(file: &Metadata) -> bool {
+    let is_trusted = || env::var(SECRETS_GROUP).is_ok_and(|group| group.parse() == Ok(file.gid()));
+    file.mode() & 0o007 == 0 && (file.mode() & 0o070 == 0 || is_trusted())
+}
+
+/// The name of something that somebody has put into this directory; none if it is as empty as a new volume.
+///
+/// # Errors
+///
+/// If it can't be read.
+pub fn first_entry(directory: &Path) -> io::Result<Option<String>> {
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        if !VOLUME_ENTRIES.contains(&name.as_str()) {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether Kubernetes sets a variable of this name for a Service: `X_SERVICE_HOST`, `X_SERVICE_PORT[_NAME]`, `X_PORT`,
+/// `X_PORT_80_TCP[_ADDR]`. The part for `X` may be cut off.
+pub fn is_service_link(name: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    let words: Vec<&str> = name.split('_').collect();
+    let is_port = |words: &[&str]| matches!(words, ["PORT", number, "TCP" | "UDP" | "SCTP"] if number.parse::<u16>().is_ok());
+    // Two underscores stand between a table and a key of the configuration, where any other word is a typo.
+    !name.contains("__")
+        && (matches!(words.as_slice(), [.., "PORT"] | [.., "SERVICE", "HOST"])
+            || words.windows(2).any(|pair| pair == ["SERVICE", "PORT"])
+            || words.windows(3).any(is_port))
+}
+
+/// The variables of this process that begin with `prefix` and are [service links](is_service_link).
+pub fn service_links(prefix: &str) -> Vec<String> {
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names.filter(|name| name.strip_prefix(prefix).is_some_and(is_service_link)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn service_links_are_told_from_typos() {
+        let links = "PORT SERVICE_HOST SERVICE_PORT SERVICE_PORT_GRPC PORT_7401_TCP PORT_7401_TCP_ADDR PORT_53_UDP_PROTO";
+        for link in links.split(' ') {
+            assert!(is_service_link(link) && is_service_link(&format!("n1_{link}")), "{link}");
+        }
+        for other in ["NAME", "LISTEN", "LISTN", "METRICS_LISTEN", "LIMITS__BATCH", "RELAY__PORT", "PORTS"] {
+            assert!(!is_service_link(other), "{other}");
+        }
+    }
+}
