@@ -35,6 +35,7 @@ use fairpost_proto::sealed::{self, SealingKey};
 use fairpost_proto::terms::Terms;
 use fairpost_proto::threshold::Token;
 use fairpost_proto::trust::Trust;
+use fairpost_proto::view::View;
 
 use crate::mail;
 use crate::spool::Spool;
@@ -184,9 +185,13 @@ impl SealedMail {
     /// The clock that says `now` may be slow by [`WINDOW`], as for requests: a mail that was sealed so little later is
     /// checked as at that moment.
     pub fn check(&self, trust: &Trust, now: Timestamp) -> Result<(), evidence::Error> {
+        self.check_in(trust.view(), now)
+    }
+
+    pub(crate) fn check_in(&self, view: &View, now: Timestamp) -> Result<(), evidence::Error> {
         let created = self.terms().created;
         let at = if created <= now.plus(WINDOW) { now.max(created) } else { now };
-        evidence::check_nro(trust.view(), self.nro.bytes(), at)?;
+        evidence::check_nro(view, self.nro.bytes(), at)?;
         Ok(())
     }
 

@@ -39,10 +39,15 @@ const fn default_weight() -> u32 {
 pub struct Cluster {
     /// Its name in the configuration.
     pub name: String,
-    /// Its genesis and views.
-    pub trust: Trust,
     /// Asks it.
     pub client: Client,
+}
+
+impl Cluster {
+    /// Its genesis and views, as far as the gateway has followed it.
+    pub fn trust(&self) -> Arc<Trust> {
+        self.client.known_trust()
+    }
 }
 
 /// All clusters of the configuration.
@@ -60,8 +65,8 @@ impl Clusters {
             ensure!(names.insert(name), "two clusters are called {name:?}: give each a name of its own");
             let trust = trust::load(trust).with_context(|| format!("the cluster {name:?}"))?;
             let trust = trust::newest(data, trust);
-            let client = Client::new(trust.clone(), client::Options::default())?;
-            Ok((Cluster { name: name.clone(), trust, client }, *weight))
+            let client = Client::new(trust, client::Options::default())?;
+            Ok((Cluster { name: name.clone(), client }, *weight))
         });
         Ok(Self(clusters.collect::<anyhow::Result<_>>()?))
     }

@@ -1,6 +1,7 @@
 //! Asking nodes, by the schedule, until one gives an answer that proves itself, or their shares make one ([`Collecting`]).
 
 use std::error::Error as _;
+use std::mem;
 use std::time::Duration;
 
 use fairpost_api::tls::connect_error;
@@ -8,6 +9,7 @@ use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{GetNodeRequest, PartyRequest};
 use fairpost_proto::request::{self, Method};
+use fairpost_proto::trust::Trust;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use rand::rngs::OsRng;
@@ -25,7 +27,7 @@ use super::roster::Node;
 use super::schedule::Schedule;
 use super::shares::Combined;
 use super::tally::{Believed, Said, Tally};
-use super::{Client, collect};
+use super::{Client, FRESH, collect};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
@@ -46,6 +48,16 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 pub(super) type Call<R> =
     fn(ExchangeClient<Channel>, Request<PartyRequest>) -> BoxFuture<'static, Result<Response<R>, Status>>;
 
+/// One call, whichever members it goes to.
+struct Question<'q, R> {
+    method: Method,
+    identity: &'q Identity,
+    mail: &'q SealedMail,
+    evidence: Option<&'q [u8]>,
+    call: Call<R>,
+    end: Instant,
+}
+
 /// What happened first.
 enum Happened<R> {
     /// The node at this place, asked then, answered or was silent for so long.
@@ -64,26 +76,32 @@ impl Client {
         method: Method,
         identity: &Identity,
         mail: &SealedMail,
-        evidence: Option<Vec<u8>>,
+        evidence: Option<&[u8]>,
         call: Call<R>,
-        judge: impl Fn(R) -> Result<Judged<T>, String> + Send,
+        judge: impl Fn(&Trust, R) -> Result<Judged<T>, String> + Send + Sync,
     ) -> Result<Option<T>, Error> {
-        let client = self.current();
-        client.ask_members(method, identity, mail, evidence, call, judge).await
+        let end = Instant::now() + self.options.deadline;
+        let question = &Question { method, identity, mail, evidence, call, end };
+        let (judge, mut is_repeated) = (&judge, false);
+        let ask = |client: Self| {
+            let mut tally = client.tally();
+            if mem::replace(&mut is_repeated, true) && evidence.is_some() {
+                // What was sent to the members of an earlier view may have arrived.
+                (0..client.roster.nodes.len()).for_each(|place| tally.sent(place));
+            }
+            async move { client.ask_members(question, tally, |given| judge(&client.trust, given)).await }
+        };
+        self.following(FRESH, end, ask, |result| matches!(result, Ok(Some(_)))).await
     }
 
     async fn ask_members<R: Combined, T>(
         &self,
-        method: Method,
-        identity: &Identity,
-        mail: &SealedMail,
-        evidence: Option<Vec<u8>>,
-        call: Call<R>,
+        question: &Question<'_, R>,
+        mut tally: Tally,
         judge: impl Fn(R) -> Result<Judged<T>, String> + Send,
     ) -> Result<Option<T>, Error> {
+        let Question { method, identity, mail, evidence, call, end } = *question;
         let started = Instant::now();
-        let end = started + self.options.deadline;
-        let mut tally = self.tally();
         let hedge = self.hedge(method);
         let mut schedule = Schedule::new(self.roster.nodes.len(), self.faults() + 1, hedge, started);
         let mut urgent = match method {
@@ -113,7 +131,7 @@ impl Client {
             while let Some(place) = schedule.pick(&self.roster.order(), now) {
                 let Some(node) = self.roster.nodes.get(place) else { continue };
                 let limit = left.min(self.options.attempt);
-                let request = self.request(method, identity, mail, evidence.as_deref(), Some(limit))?;
+                let request = self.request(method, identity, mail, evidence, Some(limit))?;
                 let asking = timeout(limit, call(ExchangeClient::new(node.channel.clone()), request));
                 under_way.push(async move { (place, now, asking.await.map_err(|_elapsed| limit)) });
             }

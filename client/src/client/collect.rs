@@ -13,6 +13,7 @@
 //! later than the others.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::v1::ShareParts;
@@ -51,7 +52,7 @@ impl Rest {
 
 /// Shares that are collected for one call.
 pub(super) struct Collecting<'c> {
-    client: &'c Client,
+    client: Client,
     identity: &'c Identity,
     mail: &'c SealedMail,
     /// When it begins.
@@ -61,28 +62,23 @@ pub(super) struct Collecting<'c> {
     /// Who is asked when, once it has begun.
     schedule: Option<Schedule>,
     under_way: FuturesUnordered<BoxFuture<'static, (usize, Given)>>,
-    shares: Shares<'c>,
+    shares: Shares,
     /// Why each of the others has given none.
     refusals: BTreeMap<usize, (Fault, String)>,
 }
 
 impl<'c> Collecting<'c> {
     /// Begins at `due`, or when something goes wrong before.
-    pub(super) fn new(
-        client: &'c Client,
-        identity: &'c Identity,
-        mail: &'c SealedMail,
-        due: Instant,
-    ) -> Self {
+    pub(super) fn new(client: &Client, identity: &'c Identity, mail: &'c SealedMail, due: Instant) -> Self {
         Self {
-            client,
+            client: client.clone(),
             identity,
             mail,
             due,
             rest: None,
             schedule: None,
             under_way: FuturesUnordered::new(),
-            shares: Shares::new(&client.trust, mail.exchange()),
+            shares: Shares::new(Arc::clone(&client.trust), mail.exchange()),
             refusals: BTreeMap::new(),
         }
     }
@@ -102,7 +98,7 @@ impl<'c> Collecting<'c> {
         if now < self.due {
             return Ok(());
         }
-        let client = self.client;
+        let client = &self.client;
         let refusals = &mut self.refusals;
         let schedule = self.schedule.get_or_insert_with(|| all_but_liars(client, refusals, now));
         while let Some(place) = schedule.pick(&client.roster.order(), now) {

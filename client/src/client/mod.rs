@@ -18,6 +18,8 @@
 //! token was made of can't all be among the others ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of
 //! `3f + 1`). With fewer it is not known, and an error.
 //!
+//! The members are those of the cluster's newest view, whichever of its trust files the client was given (`follow`).
+//!
 //! # Relies on
 //!
 //! The [`Trust`] is the cluster's. This machine's clock is within five minutes of the cluster's.
@@ -46,6 +48,7 @@ mod follow;
 mod hand_in;
 mod post;
 mod reason;
+mod revocation;
 mod roster;
 mod schedule;
 mod shares;
@@ -53,7 +56,7 @@ mod tally;
 mod watch;
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_proto::evidence::{Answer, Nrr, Refusal, Withdrawal};
@@ -69,13 +72,16 @@ use fairpost_proto::verify::Report;
 #[doc(hidden)]
 pub use ask::retry_delay;
 pub use error::{Error, Failure, Fault, Fraud, Party, Rejection};
+pub(crate) use follow::FRESH;
 pub use reason::Reason;
+pub use revocation::Revoked;
 pub use watch::{Event, Watch};
 
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 use crate::spool::Spool;
 use answer::Judged;
+use follow::Newest;
 use roster::Roster;
 use tally::Tally;
 
@@ -172,14 +178,10 @@ pub enum Disclosure {
 #[derive(Clone)]
 pub struct Client {
     trust: Arc<Trust>,
-    /// With what has followed since.
-    newest: Arc<Mutex<Newest>>,
+    newest: Arc<Newest>,
     options: Options,
     roster: Arc<Roster>,
 }
-
-/// The newest trust, and its members.
-type Newest = (Arc<Trust>, Arc<Roster>);
 
 impl Client {
     /// A client of the cluster that `trust` is about. It connects when it is first used. To be called in a Tokio runtime.
@@ -191,11 +193,11 @@ impl Client {
         let options = options.bounded();
         let roster = Arc::new(Roster::new(trust.view(), options)?);
         let trust = Arc::new(trust);
-        let newest = Arc::new(Mutex::new((Arc::clone(&trust), Arc::clone(&roster))));
+        let newest = Arc::new(Newest::new(Arc::clone(&trust), Arc::clone(&roster)));
         Ok(Self { trust, newest, options, roster })
     }
 
-    /// The cluster's genesis and views.
+    /// The trust that this client was made with. [`Client::known_trust`] adds the views that it has learned since.
     pub fn trust(&self) -> &Trust {
         &self.trust
     }
@@ -209,7 +211,7 @@ impl Client {
     ///
     /// Any [`Error`] but [`Error::Undecided`] and [`Error::Fraud`]. Those about the mail come before anything is signed.
     pub async fn redeem(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
-        self.check_for_receipt(identity, mail)?;
+        self.check_for_receipt(identity, mail).await?;
         let receipt = identity.sign(Nrr(Answer::to(mail.nro())))?;
         self.submit(Method::Redeem, identity, mail, receipt.bytes().to_vec()).await
     }
@@ -224,7 +226,7 @@ impl Client {
     /// Those of [`Client::redeem`], and [`Error::Fraud`] if the sender locked something else than it signed. [`Error::Io`] may
     /// come after the receipt was recorded, and then says so: call again once there is room for the mail.
     pub async fn open(&self, identity: &Identity, mail: &mut SealedMail) -> Result<Opening, Error> {
-        let lock = self.check_for_receipt(identity, mail)?;
+        let lock = self.check_for_receipt(identity, mail).await?;
         // Nothing is signed for a mail that can't be opened here.
         mail.part()?;
         let mut content = Spool::new()?;
@@ -260,7 +262,7 @@ impl Client {
     ///
     /// Those of [`Client::redeem`].
     pub async fn refuse(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
-        mail.check(&self.trust, crate::now())?;
+        self.check_mail(mail).await?;
         check_party(identity, mail, Party::Recipient)?;
         let refusal = identity.sign(Refusal(Answer::to(mail.nro())))?;
         self.submit(Method::Refuse, identity, mail, refusal.bytes().to_vec()).await
@@ -274,7 +276,7 @@ impl Client {
     ///
     /// Those of [`Client::redeem`].
     pub async fn withdraw(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
-        mail.check(&self.trust, crate::now())?;
+        self.check_mail(mail).await?;
         check_party(identity, mail, Party::Sender)?;
         let withdrawal = identity.sign(Withdrawal(Answer::to(mail.nro())))?;
         self.submit(Method::Withdraw, identity, mail, withdrawal.bytes().to_vec()).await
@@ -289,11 +291,11 @@ impl Client {
     ///
     /// Those of [`Client::redeem`].
     pub async fn status(&self, identity: &Identity, mail: &SealedMail) -> Result<Option<Outcome>, Error> {
-        mail.check(&self.trust, crate::now())?;
+        self.check_mail(mail).await?;
         check_party(identity, mail, Party::Either)?;
         let call: ask::Call<_> = |mut node, request| Box::pin(async move { node.get_status(request).await });
         let asker = identity.key_id();
-        let judge = |given| answer::outcome(&self.trust, asker, mail.nro(), crate::now(), given);
+        let judge = |trust: &Trust, given| answer::outcome(trust, asker, mail.nro(), crate::now(), given);
         self.ask(Method::Status, identity, mail, None, call, judge).await
     }
 
@@ -337,7 +339,7 @@ impl Client {
         claim: Claim,
         disclosure: Disclosure,
     ) -> Result<(Proof, Report), Error> {
-        mail.check(&self.trust, crate::now())?;
+        self.check_mail(mail).await?;
         check_party(identity, mail, Party::Either)?;
         let lock = match (mail.terms().protocol, disclosure) {
             (Protocol::Cmp2, Disclosure::Content) => mail.lock_for(identity.sealing_key()).map(Some),
@@ -346,17 +348,16 @@ impl Client {
         let disclosed = lock.as_ref().ok().and_then(Option::as_ref);
         let call: ask::Call<_> = |mut node, request| Box::pin(async move { node.get_proof(request).await });
         let judged = |trust: &Trust, given| answer::proof(trust, mail.exchange(), claim, disclosed, given);
-        let known = self.newest();
-        let judge = |given| {
-            let is_beyond = follow::is_beyond(&known, &given);
-            if is_beyond { Ok(None) } else { judged(&known, given).map(Some) }.map(Judged::Proven)
+        let judge = |trust: &Trust, given| {
+            let is_beyond = follow::is_beyond(trust, &given);
+            if is_beyond { Ok(None) } else { judged(trust, given).map(Some) }.map(Judged::Proven)
         };
         let proven = self.ask(Method::Proof, identity, mail, None, call, judge).await?;
         let proven = match proven.ok_or(Error::Undecided)? {
             Some(proven) => proven,
             None => {
-                let newest = self.follow().await;
-                let judge = |given| judged(&newest, given).map(Judged::Proven);
+                self.refresh().await;
+                let judge = |trust: &Trust, given| judged(trust, given).map(Judged::Proven);
                 let proven = self.ask(Method::Proof, identity, mail, None, call, judge).await?;
                 proven.ok_or(Error::Undecided)?
             }
@@ -389,13 +390,13 @@ impl Client {
     }
 
     /// All that a recipient checks before it signs. Gives the lock.
-    fn check_for_receipt(&self, identity: &Identity, mail: &SealedMail) -> Result<Locked, Error> {
+    async fn check_for_receipt(&self, identity: &Identity, mail: &SealedMail) -> Result<Locked, Error> {
         if !mail.is_whole() {
             let message =
                 "of this mail only the header was read: it takes the whole sealed mail to sign a receipt";
             return Err(io::Error::other(message).into());
         }
-        mail.check(&self.trust, crate::now())?;
+        self.check_mail(mail).await?;
         lock_for_recipient(identity, mail)
     }
 
@@ -412,12 +413,17 @@ impl Client {
             _ => |mut node, request| Box::pin(async move { node.redeem(request).await }),
         };
         let asker = identity.key_id();
-        let judge = |given| match answer::outcome(&self.trust, asker, mail.nro(), crate::now(), given)? {
-            Judged::Undecided => Err("it says undecided, and should have decided".to_owned()),
-            proven => Ok(proven),
-        };
-        let outcome = self.ask(method, identity, mail, Some(evidence), call, judge).await?;
-        outcome.ok_or(Error::Undecided)
+        let judge =
+            |trust: &Trust, given| match answer::outcome(trust, asker, mail.nro(), crate::now(), given)? {
+                Judged::Undecided => Err("it says undecided, and should have decided".to_owned()),
+                proven => Ok(proven),
+            };
+        match self.ask(method, identity, mail, Some(&evidence), call, judge).await {
+            Err(Error::Rejected(rejection)) => {
+                Err(Error::Rejected(Box::pin(self.name_revocation(rejection, identity, mail)).await))
+            }
+            outcome => outcome?.ok_or(Error::Undecided),
+        }
     }
 }
 

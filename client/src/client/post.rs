@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! All nodes are asked at once to confirm that they were shown the sender's statement. Those that fail are asked again, until a quorum has confirmed it
+//! All members of the newest view are asked at once to confirm that they were shown the sender's statement. Those that fail are asked again, until a quorum has confirmed it
 //! or time is over. That takes no leader, and nodes that don't reach each other can do it.
 
 use std::collections::BTreeMap;
@@ -33,11 +33,18 @@ impl Client {
     /// [`Error::Stranger`] for anybody but the sender; else those of [`Client::status`]. Servers of version 0.1.0 can't confirm it.
     pub async fn post(&self, identity: &Identity, mail: &SealedMail) -> Result<PostingProof, Error> {
         check_party(identity, mail, Party::Sender)?;
-        self.current().ask_for_postings(identity, mail).await
+        let end = Instant::now() + self.options.deadline;
+        let ask = |client: Self| async move { client.ask_for_postings(identity, mail, end).await };
+        // Members of a view that has ended can still sign, so no result stands until the view is confirmed.
+        self.following(Duration::ZERO, end, ask, |_| false).await
     }
 
-    async fn ask_for_postings(&self, identity: &Identity, mail: &SealedMail) -> Result<PostingProof, Error> {
-        let end = Instant::now() + self.options.deadline;
+    async fn ask_for_postings(
+        &self,
+        identity: &Identity,
+        mail: &SealedMail,
+        end: Instant,
+    ) -> Result<PostingProof, Error> {
         let (view, nro) = (self.trust.view(), mail.nro());
         let (mut tally, mut postings) = (self.tally(), BTreeMap::new());
         let ask = async |place: usize, pause: Duration| {

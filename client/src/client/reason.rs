@@ -26,7 +26,7 @@ pub enum Reason {
     OtherCluster,
     /// By the cluster's clock the mail was sealed in the future. Wait, or have the sender set its clock and seal anew.
     CreatedLater,
-    /// A certificate does not hold: expired, not yet valid, too short for the exchange, or by another authority. The one whose it
+    /// A certificate does not hold: expired, revoked, not yet valid, too short for the exchange, or by another authority. The one whose it
     /// is needs a new one.
     Certificate,
     /// Something is not in the form that the protocol prescribes, or a signature does not hold. The mail was damaged on its
@@ -43,7 +43,8 @@ pub enum Reason {
     /// The cluster has dropped the evidence of this exchange, as its time to keep it was over. The verdict stands, and only a
     /// proof that was fetched before can show it.
     EvidenceDropped,
-    /// A reason that this version does not know, as the cluster put it; empty if it gave none.
+    /// A reason without a variant of its own, as the cluster put it; empty if it gave none. `EPOCH_OVER` is one: the
+    /// servers that were to decide the exchange are gone, so the sender must seal the mail anew.
     Other(String),
 }
 
@@ -130,7 +131,14 @@ impl Reason {
             Self::EvidenceDropped => "the verdict stands, but the cluster has dropped its evidence, as the time to keep it \
                                       was over. Only a proof that was fetched before can show it"
                 .to_owned(),
-            Self::Other(name) => format!("its reason is {name:?}, which this version does not know. Update this program"),
+            Self::Other(name) => match name.as_str() {
+                "EPOCH_OVER" => "it has no verdict on this mail and can't reach one any more: the servers that were to decide \
+                                 it are gone. The sender must seal the mail anew. If the mail had a verdict, ask the \
+                                 cluster's operators to restore it from a backup"
+                    .to_owned(),
+                "DISK_FULL" => "the servers' disks are full, so they accept no new exchanges. Ask again later".to_owned(),
+                _ => format!("its reason is {name:?}, which this version does not know. Update this program"),
+            },
         }
     }
 
@@ -148,7 +156,41 @@ impl fmt::Display for Reason {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_proto::ids::{ClusterId, Digest, KeyId, Protocol};
+    use fairpost_proto::terms::{Address, Fields, Recipient, Sender};
+
     use super::*;
+
+    #[test]
+    fn every_reason_in_the_api_has_a_sentence() {
+        let (address, now) =
+            (Address::parse("anna@example.org").unwrap(), Timestamp::from_seconds(1).unwrap());
+        let terms = Terms::new(Fields {
+            protocol: Protocol::Cmp2,
+            cluster: ClusterId::new([1; 32]),
+            nonce: [2; 16],
+            sender: Sender { address: address.clone(), key: KeyId::new([3; 32]) },
+            recipient: Recipient { address, key: Some(KeyId::new([4; 32])) },
+            content: Digest::of(b""),
+            created: now,
+            expires: Timestamp::from_seconds(1000).unwrap(),
+        })
+        .unwrap();
+        let is_known =
+            |name: &str| !Reason::parse(name.to_owned()).explain(&terms, now).contains("does not know");
+        let services = [
+            include_str!("../../../proto/api/fairpost/v1/exchange.proto"),
+            include_str!("../../../proto/api/fairpost/v1/cluster.proto"),
+            include_str!("../../../proto/api/fairpost/v1/revocations.proto"),
+        ];
+        let lines = services.into_iter().flat_map(str::lines);
+        let names: Vec<_> =
+            lines.filter_map(|line| Some(line.strip_prefix("// - ")?.split_once(": ")?.0)).collect();
+        for name in &names {
+            assert!(is_known(name), "{name}");
+        }
+        assert!(Reason::KNOWN.iter().all(|(name, _)| names.contains(name)) && !is_known("FULL_MOON"));
+    }
 
     #[test]
     fn every_reason_is_read_as_it_is_written() {

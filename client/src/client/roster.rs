@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fairpost_api::tls::{self, ChannelOptions, Pin, Target};
 use fairpost_proto::request::Method;
-use fairpost_proto::view::View;
+use fairpost_proto::view::{Member, View};
 use rand::Rng as _;
 use tonic::transport::Channel;
 
@@ -47,8 +47,9 @@ enum Mark {
     Lied,
 }
 
-impl Roster {
-    pub(super) fn new(view: &View, options: Options) -> Result<Self, Error> {
+impl Node {
+    /// Connects when it is first used.
+    pub(super) fn new(member: &Member, options: Options) -> Result<Self, Error> {
         let patience = ChannelOptions {
             // Longer than an attempt: the next one goes on with a connection that is half made. Else a slow network, or a slow
             // lookup of the name, would have it begun anew for ever.
@@ -56,19 +57,20 @@ impl Roster {
             request_timeout: None,
             ..ChannelOptions::default()
         };
-        let nodes: Vec<Node> = view
-            .members()
-            .iter()
-            .map(|member| {
-                let node = || member.name.clone();
-                let target: Target =
-                    member.address.parse().map_err(|source| Error::Address { node: node(), source })?;
-                let config = tls::client_config(Pin::Identity(member.identity), None)
-                    .map_err(|problem| Error::Tls { node: node(), problem: problem.to_string() })?;
-                let channel = || tls::channel(&target, config.clone(), patience);
-                Ok(Node { name: node(), channel: channel(), watches: channel() })
-            })
-            .collect::<Result<_, Error>>()?;
+        let node = || member.name.clone();
+        let target: Target =
+            member.address.parse().map_err(|source| Error::Address { node: node(), source })?;
+        let config = tls::client_config(Pin::Identity(member.identity), None)
+            .map_err(|problem| Error::Tls { node: node(), problem: problem.to_string() })?;
+        let channel = || tls::channel(&target, config.clone(), patience);
+        Ok(Self { name: node(), channel: channel(), watches: channel() })
+    }
+}
+
+impl Roster {
+    pub(super) fn new(view: &View, options: Options) -> Result<Self, Error> {
+        let nodes: Vec<Node> =
+            view.members().iter().map(|member| Node::new(member, options)).collect::<Result<_, _>>()?;
         let first = options.first.unwrap_or_else(|| rand::thread_rng().gen_range(0..nodes.len().max(1)));
         let marks = vec![Mark::Fine; nodes.len()];
         Ok(Self { nodes, record: Mutex::new(Record { first, marks, took: Vec::new() }) })

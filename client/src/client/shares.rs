@@ -7,11 +7,15 @@
 //! and `q` of them are combined without checking each. If the token is wrong, each is checked against its member's public
 //! share in the view; the wrong ones are done without from then on, and their givers named.
 //!
+//! Shares are those of the epoch that voted, which may be an earlier one than that of the members who are asked.
+//!
 //! # Guarantees
 //!
 //! - A token that comes out is the cluster's for this exchange and verdict, whatever the nodes gave (test
 //!   `a_wrong_share_is_done_without_and_its_giver_asked_last_from_then_on`).
 //! - Whoever is named gave what does not hold (same test).
+
+use std::sync::Arc;
 
 use fairpost_api::v1::{self, ProofParts, ShareParts};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
@@ -45,8 +49,8 @@ impl Combined for ProofParts {
 }
 
 /// The shares of one exchange's token, as they come.
-pub(super) struct Shares<'t> {
-    trust: &'t Trust,
+pub(super) struct Shares {
+    trust: Arc<Trust>,
     exchange: ExchangeId,
     sets: Vec<Set>,
 }
@@ -55,48 +59,57 @@ pub(super) struct Shares<'t> {
 pub(super) type Made = (ShareParts, Token);
 
 /// What shares rest on.
-type Ground = (Verdict, Digest, Option<Digest>);
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Ground {
+    verdict: Verdict,
+    nro: Digest,
+    evidence: Option<Digest>,
+    epoch: u32,
+    /// How many shares of that epoch make a token.
+    needed: usize,
+}
 
 /// Shares that rest on the same.
 struct Set {
     ground: Ground,
     parts: ShareParts,
-    /// With the place of each one's giver in the view.
-    shares: Vec<(u16, Share)>,
+    /// The place of each one's giver among those who are asked, and its index in the view that voted.
+    shares: Vec<(usize, (u16, Share))>,
 }
 
-impl<'t> Shares<'t> {
+impl Shares {
     /// None yet.
-    pub(super) const fn new(trust: &'t Trust, exchange: ExchangeId) -> Self {
+    pub(super) const fn new(trust: Arc<Trust>, exchange: ExchangeId) -> Self {
         Self { trust, exchange, sets: Vec::new() }
     }
 
     /// Takes what the node at `place` gave, once; or says how it lies.
     pub(super) fn take(&mut self, place: usize, given: ShareParts) -> Result<(), String> {
         let (ground, share) = self.check(&given)?;
-        let place = u16::try_from(place).map_err(|error| error.to_string())?;
+        let index = self.index(ground, place, &share)?;
         match self.sets.iter_mut().find(|set| set.ground == ground) {
-            Some(set) => set.shares.push((place, share)),
-            None => self.sets.push(Set { ground, parts: given, shares: vec![(place, share)] }),
+            Some(set) if set.shares.iter().any(|(_, (held, _))| *held == index) => {}
+            Some(set) => set.shares.push((place, (index, share))),
+            None => self.sets.push(Set { ground, parts: given, shares: vec![(place, (index, share))] }),
         }
         Ok(())
     }
 
     /// The token and what it rests on, if there are shares for it; and the places whose shares are wrong, with how.
     pub(super) fn combine(&mut self) -> (Option<Made>, Vec<(usize, String)>) {
-        let (needed, mut liars) = (self.needed(), Vec::new());
+        let mut liars = Vec::new();
         let mut sets = std::mem::take(&mut self.sets);
         let mut made = None;
         for set in &mut sets {
-            while set.shares.len() >= needed && made.is_none() {
-                let verdict = set.ground.0;
-                made = self.token(verdict, &set.shares).map(|token| (set.parts.clone(), token));
+            while set.shares.len() >= set.ground.needed && made.is_none() {
+                let ground = set.ground;
+                made = self.token(set).map(|token| (set.parts.clone(), token));
                 let before = set.shares.len();
                 if made.is_none() {
-                    set.shares.retain(|(place, share)| match self.verify(verdict, *place, share) {
+                    set.shares.retain(|(place, (index, share))| match self.verify(ground, *index, share) {
                         Ok(()) => true,
                         Err(lie) => {
-                            liars.push((usize::from(*place), lie));
+                            liars.push((*place, lie));
                             false
                         }
                     });
@@ -112,7 +125,8 @@ impl<'t> Shares<'t> {
 
     /// How many shares make a token.
     pub(super) fn needed(&self) -> usize {
-        self.trust.view().quorum().q()
+        let fullest = self.sets.iter().max_by_key(|set| set.shares.len());
+        fullest.map_or(self.trust.view().quorum().q(), |set| set.ground.needed)
     }
 
     /// The most shares that rest on the same.
@@ -142,20 +156,36 @@ impl<'t> Shares<'t> {
         let view = self.trust.view_of(epoch).ok_or_else(|| format!("its votes are of epoch {epoch}"))?;
         certificate.check(view).map_err(|error| error.to_string())?;
         let share = Share::parse(&given.share).map_err(|error| error.to_string())?;
-        Ok(((verdict, leaf.nro, leaf.evidence), share))
+        Ok((
+            Ground { verdict, nro: leaf.nro, evidence: leaf.evidence, epoch, needed: view.quorum().q() },
+            share,
+        ))
     }
 
-    const fn message(&self, verdict: Verdict) -> Message {
+    /// Whose share this is in the view that voted. Members have other indexes in an earlier view, so there the share
+    /// itself has to tell.
+    fn index(&self, ground: Ground, place: usize, share: &Share) -> Result<u16, String> {
+        if ground.epoch == self.trust.view().epoch() {
+            return u16::try_from(place).map_err(|error| error.to_string());
+        }
+        let members = self.trust.view_of(ground.epoch).map_or(0, |view| view.members().len());
+        let index = (0..).take(members).find(|index| self.verify(ground, *index, share).is_ok());
+        index.ok_or_else(|| format!("it is no member's share of epoch {}", ground.epoch))
+    }
+
+    fn message(&self, verdict: Verdict) -> Message {
         Message::Verdict { cluster: self.trust.cluster(), verdict, exchange: self.exchange }
     }
 
-    fn token(&self, verdict: Verdict, shares: &[(u16, Share)]) -> Option<Token> {
-        let token = threshold::combine(self.needed(), shares).ok()?;
-        self.trust.public_key().verify(&self.message(verdict), &token).is_ok().then_some(token)
+    fn token(&self, Set { ground, shares, .. }: &Set) -> Option<Token> {
+        let shares: Vec<_> = shares.iter().map(|(_, share)| *share).collect();
+        let token = threshold::combine(ground.needed, &shares).ok()?;
+        self.trust.public_key().verify(&self.message(ground.verdict), &token).is_ok().then_some(token)
     }
 
-    fn verify(&self, verdict: Verdict, place: u16, share: &Share) -> Result<(), String> {
-        let key = self.trust.view().share_keys().get(usize::from(place)).ok_or("there is no such member")?;
-        key.verify(&self.message(verdict), share).map_err(|error| error.to_string())
+    fn verify(&self, ground: Ground, index: u16, share: &Share) -> Result<(), String> {
+        let key = self.trust.view_of(ground.epoch).and_then(|view| view.share_keys().get(usize::from(index)));
+        let key = key.ok_or("there is no such member")?;
+        key.verify(&self.message(ground.verdict), share).map_err(|error| error.to_string())
     }
 }

@@ -23,6 +23,8 @@
 //! watch that lasts for days asks each node every two minutes. The first share that holds shows that there is a
 //! certificate: from then on the others are asked as a call asks them.
 //!
+//! When the cluster has a newer view, the watch starts over with its members (`follow`).
+//!
 //! # Guarantees
 //!
 //! - A verdict is believed with its token only (`answer::outcome`), and is the last event.
@@ -47,17 +49,18 @@ use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::request::Method;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Response, Status, Streaming};
 
 use super::answer::{self, Judged};
 use super::ask;
 use super::collect::{self, Collecting, Rest};
 use super::error::{Error, Fault};
+use super::follow::{self, POLL};
 use super::schedule::Schedule;
 use super::shares::Combined as _;
 use super::tally::{Believed, Said, Tally};
-use super::{Client, Outcome, Party, check_party};
+use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
@@ -83,7 +86,14 @@ pub enum Event {
 
 /// An exchange that is watched: see [`Client::watch`].
 pub struct Watch<'w> {
-    client: &'w Client,
+    /// Fixed to the view whose members are watched.
+    client: Client,
+    /// Ends when there is a newer view.
+    superseded: BoxFuture<'static, ()>,
+    /// The same, and asks often: it is polled only while no member is heard.
+    superseded_soon: BoxFuture<'static, ()>,
+    /// Whether the mail has passed its check.
+    is_checked: bool,
     identity: &'w Identity,
     mail: &'w SealedMail,
     line: Line,
@@ -211,6 +221,7 @@ enum Happened {
     Word(usize, Word),
     Checked(usize, Result<v1::Outcome, Said>),
     Share(usize, collect::Given),
+    Superseded,
     Time,
 }
 
@@ -220,13 +231,28 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::OtherCluster`], [`Error::CreatedLater`], [`Error::Evidence`] or [`Error::Stranger`].
+    /// [`Error::OtherCluster`], [`Error::CreatedLater`], [`Error::Evidence`] or [`Error::Stranger`]. If a newer view
+    /// could accept the sender's certificate, [`Error::Evidence`] comes from [`Watch::next`], which asks for one.
     pub fn watch<'w>(&'w self, identity: &'w Identity, mail: &'w SealedMail) -> Result<Watch<'w>, Error> {
-        mail.check(&self.trust, crate::now())?;
+        let is_checked = match self.check_mail_offline(mail) {
+            Err(error) if follow::depends_on_view(&error) => false,
+            checked => checked.map(|()| true)?,
+        };
         check_party(identity, mail, Party::Either)?;
+        Ok(Watch { is_checked, ..self.current().watch_members(identity, mail) })
+    }
+
+    fn watch_members<'w>(&self, identity: &'w Identity, mail: &'w SealedMail) -> Watch<'w> {
         let (now, quiet) = (Instant::now(), self.options.second_opinion);
-        Ok(Watch {
-            client: self,
+        let (rarely, often) = (self.clone(), self.clone());
+        Watch {
+            client: self.clone(),
+            superseded: Box::pin(async move { rarely.superseded(FRESH, 2 * FRESH).await }),
+            superseded_soon: Box::pin(async move {
+                sleep(POLL).await;
+                often.superseded(POLL, POLL).await;
+            }),
+            is_checked: true,
             identity,
             mail,
             line: Line::Idle,
@@ -241,7 +267,7 @@ impl Client {
             left: now,
             made: None,
             done: false,
-        })
+        }
     }
 
     fn one_at_a_time(&self, now: Instant) -> Schedule {
@@ -274,12 +300,19 @@ impl Watch<'_> {
             if self.done {
                 return Ok(None);
             }
+            if !self.is_checked {
+                let checked = self.client.check_mail(self.mail).await;
+                (self.is_checked, self.done, self.alone) = (true, checked.is_err(), Instant::now());
+                checked?;
+            }
             self.prepare()?;
-            let wake = self.wake();
+            let (wake, is_heard) = (self.wake(), self.line.is_heard());
             let happened = tokio::select! {
                 (place, word) = self.line.word() => Happened::Word(place, word),
                 Some((place, given)) = self.checks.next() => Happened::Checked(place, given),
                 Some((place, given)) = self.shares.next() => Happened::Share(place, given),
+                () = &mut self.superseded => Happened::Superseded,
+                () = &mut self.superseded_soon, if !is_heard => Happened::Superseded,
                 () = sleep_until(wake) => Happened::Time,
             };
             let event = match happened {
@@ -288,6 +321,10 @@ impl Watch<'_> {
                 Happened::Checked(place, Err(said)) => self.take(place, said).map(|()| None)?,
                 Happened::Share(place, given) => {
                     self.combine(place, given);
+                    None
+                }
+                Happened::Superseded => {
+                    *self = self.client.current().watch_members(self.identity, self.mail);
                     None
                 }
                 Happened::Time => None,
@@ -437,7 +474,7 @@ impl Watch<'_> {
 
     /// Whether an answer proves itself.
     fn judge(&mut self, place: usize, given: v1::Outcome) -> Result<Option<Event>, Error> {
-        let client = self.client;
+        let client = self.client.clone();
         let asker = self.identity.key_id();
         match answer::outcome(&client.trust, asker, self.mail.nro(), crate::now(), given) {
             Ok(Judged::Proven(outcome)) => {
@@ -486,6 +523,7 @@ impl Watch<'_> {
     /// Nothing goes on, and nothing comes any more.
     fn end(&mut self) {
         (self.done, self.line) = (true, Line::Idle);
+        (self.superseded, self.superseded_soon) = (Box::pin(pending()), Box::pin(pending()));
         self.checks.clear();
         self.shares.clear();
     }

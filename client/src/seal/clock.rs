@@ -19,9 +19,11 @@ use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::request::WINDOW;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::Member;
+use fairpost_proto::view::{Member, View};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout_at};
+
+use crate::client::{Client, FRESH, Options};
 
 /// An answer may be on its way for so long: less than this is no difference.
 const UNCERTAIN: Span = Span::from_seconds(2);
@@ -41,11 +43,17 @@ pub enum Clock {
 }
 
 impl Clock {
-    /// Asks the nodes of the cluster what time it is, for `limit` at most. To be called in a Tokio runtime.
+    /// Asks the newest members of the cluster what time it is, for `limit` at most. To be called in a Tokio runtime.
     pub async fn compare(trust: &Trust, limit: Duration) -> Self {
-        let view = trust.view();
-        let most = view.parameters().skew.max(UNCERTAIN);
         let end = Instant::now() + limit;
+        let options = Options { attempt: limit, deadline: limit, ..Options::default() };
+        let Ok(client) = Client::new(trust.clone(), options) else { return Self::Unknown };
+        let ask = |client: Client| async move { Self::ask(client.trust().view(), limit, end).await };
+        client.following(FRESH, end, ask, |clock| *clock != Self::Unknown).await
+    }
+
+    async fn ask(view: &View, limit: Duration, end: Instant) -> Self {
+        let most = view.parameters().skew.max(UNCERTAIN);
         let mut asked: FuturesUnordered<_> =
             view.members().iter().map(|node| ahead_of(node, limit)).collect();
         let mut ahead = Vec::new();

@@ -30,6 +30,8 @@ mod many_mails;
 #[cfg(test)]
 mod nodes;
 #[cfg(test)]
+mod old_trust;
+#[cfg(test)]
 mod own_process;
 #[cfg(test)]
 mod patience;

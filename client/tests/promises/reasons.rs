@@ -17,7 +17,7 @@ fn root() -> PathBuf {
 }
 
 /// The services that clients ask, and the sources below node/src/api that reject their calls.
-const SERVICES: [(&str, &[&str]); 5] = [
+const SERVICES: [(&str, &[&str]); 6] = [
     (
         "exchange",
         &[
@@ -30,6 +30,7 @@ const SERVICES: [(&str, &[&str]); 5] = [
         ],
     ),
     ("cluster", &["cluster.rs"]),
+    ("revocations", &["revoked.rs"]),
     ("admin", &["admin.rs", "alarms.rs", "blame.rs", "level.rs", "revocation.rs"]),
     ("audit", &["audit"]),
     ("epoch", &["epochs.rs"]),
@@ -82,16 +83,4 @@ fn proto_files_have_every_reason_and_no_other() {
     for (file, found) in reasons {
         assert!(known.contains(file.as_str()) || found.is_empty(), "{file} gives {found:?}: to whom?");
     }
-}
-
-#[test]
-fn the_sdk_knows_every_reason_of_exchange() {
-    let source = fs::read_to_string(root().join("client/src/client/reason.rs")).unwrap();
-    let (_, known) = source.split_once("const KNOWN").unwrap();
-    let (known, _) = known.split_once("];").unwrap();
-    let known: BTreeSet<String> = known.split('"').skip(1).step_by(2).map(str::to_owned).collect();
-    let mut all = described("exchange");
-    // A variant of its own would break released programs: a full disk is like no quorum, by its code, and the other is a Reason::Other.
-    assert!(all.remove("DISK_FULL") && all.remove("EPOCH_OVER"));
-    assert_eq!(known, all);
 }

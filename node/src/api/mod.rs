@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `Exchange` | anybody with a request signed by a party | [`exchange`] |
 //! | `Cluster` | anybody | [`cluster`] |
+//! | `Revocations` | anybody | [`revoked`] |
 //! | `Peer`, `Consensus` | members of the view, by TLS client certificate | [`peer`], [`raft`] |
 //! | `Tokens` | members; anybody who has made a token may hand it in | [`tokens`] |
 //! | `Audit` | operators alone | [`audit`] |
@@ -28,6 +29,7 @@ pub mod metrics;
 pub mod peer;
 pub mod raft;
 mod revocation;
+pub mod revoked;
 pub mod tokens;
 pub mod watch;
 

@@ -27,6 +27,8 @@ mod loss;
 mod mails;
 mod operate;
 mod python;
+mod retention;
+mod revoked;
 mod rollback;
 mod rounds;
 mod running;

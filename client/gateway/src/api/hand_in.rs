@@ -114,7 +114,7 @@ fn read(
 
 /// How long any cluster lets a recipient accept.
 fn most_days(clusters: &Clusters) -> u64 {
-    let longest = clusters.iter().map(|cluster| cluster.trust.view().parameters().longest_lifetime);
+    let longest = clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime);
     longest.min().map_or(0, |longest| longest.millis() / 1000 / DAY)
 }
 

@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use fairpost::client::{Client, Options};
 use fairpost::seal::clock::Clock;
 use fairpost::{Trust, trust};
+use tokio::time::timeout;
 
 use super::{Check, Finding, Level};
 use crate::authority::{self, Certified};
@@ -18,7 +20,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     for cluster in &config.clusters {
         let check = Check { name: "cluster", subject: &cluster.name };
         let trust = match trust::load(&cluster.trust) {
-            Ok(trust) => trust::newest(&config.data, trust),
+            Ok(trust) => latest(trust::newest(&config.data, trust), patience).await,
             Err(error) => {
                 let advice = "put the cluster's trust file there: its operators hand it out";
                 checks.push(check.fails(error, advice));
@@ -32,6 +34,13 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         );
     }
     checks
+}
+
+/// The newest trust that the cluster gives in time, or this one.
+async fn latest(trust: Trust, patience: Duration) -> Trust {
+    let Ok(client) = Client::new(trust.clone(), Options::default()) else { return trust };
+    let _ = timeout(patience, client.latest_trust()).await;
+    client.known_trust().as_ref().clone()
 }
 
 async fn reached(

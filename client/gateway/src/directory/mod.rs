@@ -114,7 +114,7 @@ impl Cards {
 pub async fn find_card(gateway: &Gateway, recipient: &Address) -> anyhow::Result<Option<Card>> {
     let now = fairpost::now();
     let is_believed =
-        |card: &Card| gateway.clusters.iter().any(|cluster| card.check(&cluster.trust, now).is_ok());
+        |card: &Card| gateway.clusters.iter().any(|cluster| card.check(&cluster.trust(), now).is_ok());
     if gateway.config.is_customer(recipient) {
         let identity = gateway.customers.identity(recipient).await?;
         return Ok(Some(Card::parse(&identity.card(now)?)?).filter(is_believed));

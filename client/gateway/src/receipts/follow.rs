@@ -41,7 +41,7 @@ pub async fn follow(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
     match outcome {
         Some(_) => question.settle(gateway, &mail).await,
         None => {
-            let grace = cluster.trust.view().parameters().grace;
+            let grace = cluster.trust().view().parameters().grace;
             let is_untouched =
                 |delivery: Delivery| delivery.protocol == Protocol::Cmp1 && delivery.identity.is_none();
             let pace = if delivery.is_some_and(is_untouched) { Pace::HERE } else { Pace::ELSEWHERE };
@@ -89,7 +89,7 @@ impl<'g> Question<'g> {
         files.put(&mail.proof_file(), proof.to_bytes()).await?;
         let sealed = files.read(&mail.sealed_file()).await?;
         let language = words::language(gateway, mail);
-        match write(proof, cluster.trust.clone(), sealed, language).await? {
+        match write(proof, cluster.client.trust().clone(), sealed, language).await? {
             Ok(certificate) => {
                 files.put(&mail.certificate_file(), certificate).await?;
             }
@@ -176,7 +176,7 @@ pub(super) async fn certificate(
     let Some(mut file) = files.read(&mail.proof_file()).await? else { return Ok(None) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
-    let (proof, trust) = (Proof::parse(&bytes)?, gateway.clusters.get(&mail.cluster)?.trust.clone());
+    let (proof, trust) = (Proof::parse(&bytes)?, gateway.clusters.get(&mail.cluster)?.client.trust().clone());
     let pdf = write(proof, trust, None, words::language(gateway, mail)).await??;
     Ok(Some(Attached { pdf, is_whole: false, room: room(0).await? }))
 }

@@ -62,13 +62,13 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
     let (mail, sealed) = spawn_blocking(move || find(&domain, mail)).await??;
     let Some((sealed, seen)) = sealed else { return Ok(mail) };
     let terms = sealed.terms().clone();
-    let cluster = gateway.clusters.iter().find(|cluster| cluster.trust.cluster() == terms.cluster);
+    let cluster = gateway.clusters.iter().find(|cluster| cluster.trust().cluster() == terms.cluster);
     let Some(cluster) =
         cluster.filter(|_| terms.recipient.address.as_str().eq_ignore_ascii_case(recipient.as_str()))
     else {
         return Ok(mail);
     };
-    if let Err(error) = sealed.check(&cluster.trust, fairpost::now()) {
+    if let Err(error) = sealed.check(&cluster.trust(), fairpost::now()) {
         tracing::warn!(%error, "a sealed mail for a customer goes on as it came: its cluster would not take it");
         return Ok(mail);
     }

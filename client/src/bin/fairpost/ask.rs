@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use fairpost::certificate::{self, Certificate, Language};
-use fairpost::client::{self, Client, Disclosure};
+use fairpost::client::{self, Disclosure};
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::{Proof, Trust};
@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::exit::{Exit, Usage};
 use crate::files::{Exchange, Opened, Output, block_on, open, shown, write};
-use crate::newest;
+use crate::newest::Caching;
 use crate::show::{Form, VERSION, meaning, names, print, table, word};
 
 /// Call off a mail that you sent, if it is still undecided.
@@ -39,7 +39,7 @@ impl Withdraw {
 
 /// Who asks, the client that asks, and the header of the mail that it is about: the rest may be missing. To be called in a Tokio
 /// runtime.
-pub(crate) fn load_header(exchange: &Exchange) -> anyhow::Result<(Identity, Client, SealedMail)> {
+pub(crate) fn load_header(exchange: &Exchange) -> anyhow::Result<(Identity, Caching, SealedMail)> {
     let (identity, client) = exchange.asker()?;
     let mut input = open(&exchange.mail)?;
     let mail = SealedMail::read_header(&mut input).with_context(|| shown(&exchange.mail))?;
@@ -95,7 +95,6 @@ impl Status {
         let standing = block_on(async {
             let (identity, client, mail) = load_header(&self.exchange)?;
             let outcome = client.status(&identity, &mail).await?;
-            newest::keep(&client).await;
             let verdict = outcome.map(|outcome| outcome.verdict);
             Ok(Standing {
                 version: VERSION,
@@ -168,7 +167,6 @@ impl MakeProof {
                 return Err(Usage(message.to_owned()).into());
             }
             let (proof, report) = client.proof(&identity, &mail, disclosure).await?;
-            newest::keep(&client).await;
             let file = if self.pdf {
                 self.certify(&proof, client.trust(), has_mail.then_some(&mut mail))?
             } else {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use clap::builder::{PathBufValueParser, TypedValueParser};
+pub(crate) use fairpost::arguments::named;
 use fairpost::card::Card;
 use fairpost::client::{Client, Options};
 use fairpost::identity::Identity;
@@ -21,15 +21,8 @@ use fairpost::trust::{self, Trust};
 use fairpost_proto::ids::Span;
 
 use crate::exit::Usage;
-use crate::newest;
+use crate::newest::{self, Caching};
 use crate::span::span;
-
-/// For what can't be standard input or output: `-` is wrong usage there, and no name.
-pub(crate) fn named() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path| {
-        if is_dash(&path) { Err("it can't be standard input or output here: give a name") } else { Ok(path) }
-    })
-}
 
 /// Who asks.
 #[derive(Debug, Args)]
@@ -89,15 +82,15 @@ pub(crate) struct Exchange {
 /// What [`Exchange`] names, read.
 pub(crate) struct Opened {
     pub(crate) identity: Identity,
-    pub(crate) client: Client,
+    pub(crate) client: Caching,
     pub(crate) mail: SealedMail,
 }
 
 impl Exchange {
     /// Who asks, and the client that asks; the mail is not read. To be called in a Tokio runtime.
-    pub(crate) fn asker(&self) -> anyhow::Result<(Identity, Client)> {
-        let (identity, trust) = (self.who.load()?, newest::or_kept(self.cluster.load()?));
-        Ok((identity, Client::new(trust, patience(self.timeout))?))
+    pub(crate) fn asker(&self) -> anyhow::Result<(Identity, Caching)> {
+        let (identity, trust) = (self.who.load()?, newest::or_cached(self.cluster.load()?));
+        Ok((identity, Caching(Client::new(trust, patience(self.timeout))?)))
     }
 
     /// Reads all of it. To be called in a Tokio runtime.

@@ -16,7 +16,8 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::terms::Address;
 
 use crate::exit::{Exit, Usage};
-use crate::files::{load_trust, named, open, shown, write};
+use crate::files::{named, open, shown, write};
+use crate::newest;
 use crate::show::print;
 
 #[derive(Debug, Subcommand)]
@@ -185,10 +186,10 @@ fn certify(
     now: Timestamp,
 ) -> anyhow::Result<Certified> {
     if let Some(cluster) = cluster {
-        return Ok(identity.certify(bundle, Some(&load_trust(cluster)?), now)?);
+        return Ok(identity.certify(bundle, Some(&newest::load(cluster)?), now)?);
     }
     let Some(cluster) = exported_cluster() else { return Ok(identity.certify(bundle, None, now)?) };
-    let why = match load_trust(&cluster) {
+    let why = match newest::load(&cluster) {
         Ok(trust) => match identity.certify(bundle, Some(&trust), now) {
             Err(error @ CertifyError::NotBelieved { .. }) => error.to_string(),
             certified => return Ok(certified?),

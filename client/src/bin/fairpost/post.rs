@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::ask::load_header;
 use crate::exit::Exit;
 use crate::files::{Exchange, Output, block_on, write};
+use crate::newest::Caching;
 use crate::show::{VERSION, names, table};
 
 /// Get the proof of when you posted a mail: for notices whose day counts, accepted or not.
@@ -45,7 +46,7 @@ impl Post {
 /// Has a mail's posting confirmed, and writes the proof to this file.
 pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: &Path) -> anyhow::Result<()> {
     let (file, posted) = block_on(async {
-        let client = Client::new(trust.clone(), client::Options::default())?;
+        let client = Caching(Client::new(trust.clone(), client::Options::default())?);
         prove(&client, identity, mail).await
     })?;
     write(Some(Destination::find(path)?), &mut file.as_slice())?;

@@ -14,11 +14,11 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 
 use crate::ask::{no_verdict, stands};
 use crate::exit::Exit;
-use crate::files::{Exchange, Output, block_on, load_trust, named, not_in_place, sealed_mail, write};
+use crate::files::{Exchange, Output, block_on, named, not_in_place, sealed_mail, write};
 use crate::newest;
 use crate::show::{Form, Letter, meaning};
 
-/// Show who sent a sealed mail, what signing means, and until when. Signs nothing, asks nobody.
+/// Show who sent a sealed mail, what signing means, and until when. Signs nothing, tells nobody of the mail.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost show --cluster cluster.trust sealed.eml")]
 pub(crate) struct Show {
@@ -41,7 +41,7 @@ impl Show {
         let mut letter = Letter::of(&mail);
         let mut faults: Vec<anyhow::Error> = Vec::new();
         if let Some(path) = &self.cluster {
-            let checked = mail.check(&load_trust(path)?, now);
+            let checked = mail.check(&newest::load(path)?, now);
             match &checked {
                 // The sender's certificate is looked at after these.
                 Err(
@@ -102,9 +102,6 @@ impl Open {
             let terms = at.mail.terms();
             say!("Accepting the mail of {} to {}.", terms.sender.address, terms.recipient.address);
             let opened = at.client.open(&at.identity, &mut at.mail).await;
-            if opened.is_ok() {
-                newest::keep(&at.client).await;
-            }
             Ok((opened, fraud_file))
         })?;
         match opened {

@@ -5,7 +5,6 @@ mod sealed_files;
 
 use std::io::{BufReader, BufWriter, Read, Seek};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::builder::FalseyValueParser;
@@ -24,13 +23,10 @@ use fairpost_proto::ids::{Protocol, Span, Timestamp};
 
 use crate::exit::{Exit, Usage};
 use crate::files::{Cluster, ReadSeek, Who, block_on, named, not_both, not_in_place, open_twice, shown};
-use crate::post;
 use crate::span::{in_units, span};
+use crate::{newest, post};
 use recipient::Recipient;
 use sealed_files::SealedFiles;
-
-/// So long the cluster may take to tell the time.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Seal a mail: the recipient can open it only by signing a receipt.
 #[derive(Debug, Args)]
@@ -66,7 +62,7 @@ pub(crate) struct Seal {
     /// Seal the file byte for byte, with the lines that are for its sender alone, such as Bcc.
     #[arg(long)]
     as_is: bool,
-    /// Don't ask the cluster for the time. Without this it has a second to tell whether this machine's clock is right.
+    /// Don't ask the cluster for the time and for its newest trust. Without this it has two seconds to answer.
     #[arg(long, env = "FAIRPOST_OFFLINE", value_parser = FalseyValueParser::new())]
     offline: bool,
     /// Have the cluster confirm at once when the mail was posted, and write the proof of that to this file. For one recipient.
@@ -112,12 +108,12 @@ impl Seal {
             not_in_place(post, &inputs)?;
         }
         let mut files = SealedFiles::find(self.output.as_deref(), count, self.bare, &inputs)?;
-        let (identity, trust) = (self.who.load()?, self.cluster.load()?);
+        let (identity, trust) = (self.who.load()?, newest::or_cached(self.cluster.load()?));
         let recipients = self.recipients()?;
         files.check(&recipients.iter().map(Recipient::address).collect::<Vec<_>>())?;
         let mut draft = self.draft()?;
         self.warn(&draft, &recipients);
-        let now = self.now(&trust)?;
+        let (trust, now) = self.ask_cluster(trust)?;
         if let [recipient] = recipients.as_slice() {
             self.seal(&identity, recipient, &trust, now, &mut draft, &mut files)?;
             return Ok(Exit::Yes);
@@ -157,19 +153,21 @@ impl Seal {
         }
     }
 
-    /// The time by which the mail is dated.
-    fn now(&self, trust: &Trust) -> anyhow::Result<Timestamp> {
+    /// The newest trust, and the time by which the mail is dated.
+    fn ask_cluster(&self, trust: Trust) -> anyhow::Result<(Trust, Timestamp)> {
         if self.offline {
-            return Ok(fairpost::now());
+            return Ok((trust, fairpost::now()));
         }
-        let clock = block_on(async { Ok(Clock::compare(trust, PATIENCE).await) })?;
+        let (trust, clock) = block_on(async {
+            Ok(tokio::join!(newest::fetch(&trust), Clock::compare(&trust, newest::PATIENCE)))
+        })?;
         if clock.is_refused() {
             say!(
                 "Warning: {clock}. The mail is dated by the cluster's, so it can be opened; set this one, or the cluster refuses \
                  to tell you what becomes of it"
             );
         }
-        Ok(clock.now())
+        Ok((trust, clock.now()))
     }
 
     fn seal(

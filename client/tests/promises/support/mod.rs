@@ -62,7 +62,11 @@ pub struct World {
     pub trust: Trust,
     pub sender: Identity,
     pub recipient: Identity,
-    shares: Vec<KeyShare>,
+    /// The epoch before, if there is one.
+    before: Option<Arc<World>>,
+    /// The trust of the next epoch, once there is one.
+    next: Mutex<Option<Trust>>,
+    shares: Arc<Vec<KeyShare>>,
     keys: Vec<SigningKey>,
     listeners: Mutex<Vec<Option<TcpListener>>>,
     ledger: Mutex<HashMap<ExchangeId, Decided>>,
@@ -87,6 +91,22 @@ impl World {
 
     /// The same, of which its view says that all nodes are at this host.
     pub fn at(host: &str) -> Arc<Self> {
+        Self::make(host, None)
+    }
+
+    /// The next epoch, with other servers, another CA and other people. These nodes give its trust, and else go on as before.
+    pub fn successor(self: &Arc<Self>) -> Arc<Self> {
+        let next = Self::make("127.0.0.1", Some(Arc::clone(self)));
+        self.tell(&next.trust);
+        next
+    }
+
+    /// From now on the nodes give this trust.
+    pub fn tell(&self, trust: &Trust) {
+        *self.next.lock().unwrap() = Some(trust.clone());
+    }
+
+    fn make(host: &str, before: Option<Arc<Self>>) -> Arc<Self> {
         let folder = tempfile::tempdir().unwrap();
         let now = fairpost::now();
         let ca = folder.path().join("ca");
@@ -105,28 +125,41 @@ impl World {
             address: format!("{host}:{}", listener.local_addr().unwrap().port()),
             identity: key.verifying_key(),
         });
-        let (commitment, shares) = threshold::deal(3, 4, &mut OsRng).unwrap();
-        let genesis = View::genesis(
-            "test",
-            Constitution {
-                members: members.collect(),
-                faults: 1,
-                commitment,
-                operators: vec![],
-                agreeing: 0,
-                anchors: vec![anchor],
-                auditors: vec![],
-                parameters: Parameters {
-                    grace: Span::from_millis(0),
-                    shortest_lifetime: Span::from_seconds(1),
-                    ..Parameters::default()
-                },
+        let (commitment, shares) = match &before {
+            Some(before) => {
+                (before.trust.view().constitution().commitment.clone(), Arc::clone(&before.shares))
+            }
+            None => threshold::deal(3, 4, &mut OsRng)
+                .map(|(commitment, shares)| (commitment, Arc::new(shares)))
+                .unwrap(),
+        };
+        let body = Constitution {
+            members: members.collect(),
+            faults: 1,
+            commitment,
+            operators: vec![],
+            agreeing: 0,
+            anchors: vec![anchor],
+            auditors: vec![],
+            parameters: Parameters {
+                grace: Span::from_millis(0),
+                shortest_lifetime: Span::from_seconds(1),
+                ..Parameters::default()
             },
-        )
-        .unwrap();
-        let token = combine(&shares, &genesis.message());
+        };
+        let view = match &before {
+            Some(before) => before.trust.view().successor(body, 0, Digest::of(b"")).unwrap(),
+            None => View::genesis("test", body).unwrap(),
+        };
+        let token = combine(&shares, &view.message());
+        let trust = match before.as_ref().map(|before| before.trust.clone()) {
+            Some(mut trust) => trust.extend(view, token).map(|()| trust).unwrap(),
+            None => Trust::new(view, token).unwrap(),
+        };
         Arc::new(Self {
-            trust: Trust::new(genesis, token).unwrap(),
+            trust,
+            before,
+            next: Mutex::default(),
             sender: person("sender@example.org"),
             recipient: person("recipient@example.org"),
             folder,
@@ -202,7 +235,7 @@ impl World {
         let votes = self.keys.iter().take(count).map(|key| {
             let vote = Vote {
                 cluster: self.trust.cluster(),
-                epoch: 0,
+                epoch: self.trust.view().epoch(),
                 sequence: 1,
                 log_size: 1,
                 log_root: hash,

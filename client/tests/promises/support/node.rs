@@ -273,13 +273,21 @@ impl ExchangeService for Node {
         let nro = self.admit(Method::Status, request.get_ref())?;
         let lies = self.behaviour == Behaviour::WrongToken;
         let nro = if lies { Digest::of(b"another mail") } else { nro.digest() };
-        let posting = Posting { cluster: self.world.trust.cluster(), epoch: 0, nro, time: fairpost::now() };
+        let view = self.world.trust.view();
+        let posting = Posting { cluster: view.cluster(), epoch: view.epoch(), nro, time: fairpost::now() };
         let key = &self.world.keys[self.place];
         let signed = Signed::sign(posting, chain::key_id(&key.verifying_key()), key);
         Ok(Response::new(PostingParts { posting: signed.bytes().to_vec() }))
     }
 
     async fn get_share(&self, request: Request<PartyRequest>) -> Given<ShareParts> {
+        let exchange = Signed::<Nro>::parse(&request.get_ref().nro).unwrap().payload().terms.exchange();
+        if let Some(world) = self.world.before.clone().filter(|before| before.verdict(&exchange).is_some()) {
+            // In the epoch before, this member had another index.
+            return Self { world, place: (self.place + 1) % 4, behaviour: Behaviour::Honest }
+                .get_share(request)
+                .await;
+        }
         self.world.asked_shares.lock().unwrap().push((Digest::of(&request.get_ref().nro), self.place));
         self.misbehave_always().await?;
         let nro = self.admit(Method::Proof, request.get_ref())?;
@@ -326,7 +334,8 @@ impl TokensService for Node {
 #[tonic::async_trait]
 impl ClusterService for Node {
     async fn get_trust(&self, _: Request<GetTrustRequest>) -> Given<GetTrustResponse> {
-        Ok(Response::new(GetTrustResponse { trust: self.world.trust.to_bytes() }))
+        let next = self.world.next.lock().unwrap();
+        Ok(Response::new(GetTrustResponse { trust: next.as_ref().unwrap_or(&self.world.trust).to_bytes() }))
     }
 
     async fn get_node(&self, _: Request<GetNodeRequest>) -> Given<GetNodeResponse> {

@@ -119,8 +119,9 @@ async fn seal(gateway: &Gateway, examined: Examined, lifetime: Span) -> Result<M
     let identity = gateway.customers.identity(&sender).await.context("the sender's identity")?;
     let card = directory::find_card(gateway, &recipient).await.context("the recipient's card")?;
     // A card that this cluster's authorities don't vouch for is none here.
-    let card = card.filter(|card| card.check(&cluster.trust, fairpost::now()).is_ok());
-    let lock = Lock { identity, card, recipient, trust: cluster.trust.clone(), lifetime };
+    let trust = cluster.trust().as_ref().clone();
+    let card = card.filter(|card| card.check(&trust, fairpost::now()).is_ok());
+    let lock = Lock { identity, card, recipient, trust, lifetime };
     let sealing = spawn_blocking(move || lock.seal(draft)).await.context("sealing")?;
     let (sealed, part) = sealing.context("sealing")?;
 

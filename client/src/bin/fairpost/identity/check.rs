@@ -4,13 +4,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
+use fairpost::client::{Client, Options};
 use fairpost::identity::{Identity, Standing};
 use fairpost::trust::Trust;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
 use crate::exit::Exit;
-use crate::files::{load_trust, named};
+use crate::files::{block_on, named};
+use crate::newest;
 use crate::show::{Form, VERSION, table};
 
 /// Say whose an identity is, until when, whether a cluster believes it, and what to do if it does not.
@@ -31,8 +33,11 @@ pub(crate) struct Check {
 impl Check {
     pub(crate) fn run(self, now: Timestamp) -> anyhow::Result<Exit> {
         let identity = Identity::load(&self.identity).with_context(|| self.identity.display().to_string())?;
-        let trust = self.cluster.as_deref().map(load_trust).transpose()?;
-        let report = Report::new(&identity, trust.as_ref(), identity.standing(trust.as_ref(), now));
+        let trust = self.cluster.as_deref().map(newest::load).transpose()?;
+        let mut report = Report::new(&identity, trust.as_ref(), identity.standing(trust.as_ref(), now));
+        if let Some(trust) = trust.filter(|_| report.believed == Some(true) && !newest::is_offline()) {
+            block_on(report.check_revocation(&identity, trust))?;
+        }
         self.form.print(&report, Report::table)?;
         Ok(if report.problem.is_none() { Exit::Yes } else { Exit::Invalid })
     }
@@ -40,7 +45,7 @@ impl Check {
 
 /// That the cluster believes an identity; else why not, and what to do.
 pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> Result<(), String> {
-    let Ok(trust) = load_trust(cluster) else { return Ok(()) };
+    let Ok(trust) = newest::load(cluster) else { return Ok(()) };
     match identity.standing(Some(&trust), now).problem {
         None => Ok(()),
         Some(problem) => Err(format!(
@@ -71,6 +76,9 @@ struct Report {
     believed: Option<bool>,
     problem: Option<String>,
     advice: Option<String>,
+    /// Null if the cluster was not asked, or did not answer.
+    revoked: Option<bool>,
+    revoked_since: Option<String>,
     #[serde(skip)]
     refused_at_level_1: Option<String>,
 }
@@ -90,8 +98,25 @@ impl Report {
             believed: standing.believed,
             problem,
             advice,
+            revoked: None,
+            revoked_since: None,
             refused_at_level_1: standing.refused_at_level_1,
         }
+    }
+
+    async fn check_revocation(&mut self, identity: &Identity, trust: Trust) -> anyhow::Result<()> {
+        let options = Options { deadline: newest::PATIENCE, ..Options::default() };
+        let Ok(revocation) = Client::new(trust, options)?.revocation(identity).await else { return Ok(()) };
+        self.revoked = Some(revocation.is_some());
+        if let Some(revoked) = revocation {
+            self.believed = Some(false);
+            self.revoked_since = revoked.recorded.map(|time| time.to_string());
+            self.problem = Some(format!("its certificate {revoked}"));
+            self.advice = Some(
+                "Ask your CA for a new one; if the key was stolen, make a new identity first".to_owned(),
+            );
+        }
+        Ok(())
     }
 
     fn table(&self) -> String {
@@ -110,6 +135,12 @@ impl Report {
             rows.push(("Valid", format!("from {begin} until {end}")));
         }
         rows.push(("Cluster", cluster));
+        if self.believed == Some(true) && self.revoked.is_none() {
+            rows.push((
+                "Revocation",
+                "not checked: that takes an answer from the cluster's servers".to_owned(),
+            ));
+        }
         rows.extend(self.problem.iter().map(|problem| ("Wrong", problem.clone())));
         rows.extend(self.advice.iter().map(|advice| ("What to do", format!("{advice}."))));
         rows.extend(self.refused_at_level_1.iter().map(|why| ("Level 1", level_1(why))));

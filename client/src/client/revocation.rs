@@ -1,0 +1,113 @@
+//! Asking whether a person's certificate was revoked.
+//!
+//! Answers are not signed. A revocation is trusted when more nodes report it than may be compromised, and its absence
+//! when a quorum reports none.
+
+use core::fmt;
+
+use fairpost_api::v1::GetRevokedRequest;
+use fairpost_api::v1::revocations_client::RevocationsClient;
+use fairpost_proto::chain::Chain;
+use fairpost_proto::ids::{Digest, Timestamp};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::{Instant, timeout};
+
+use super::{Client, Error, FRESH, Reason, Rejection, ask};
+use crate::identity::Identity;
+use crate::sealed_mail::SealedMail;
+
+/// The revocation of a person's certificate, or of one of its issuers'.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Revoked {
+    /// Since when the current members have it on record; none if too few of them know.
+    pub recorded: Option<Timestamp>,
+}
+
+impl fmt::Display for Revoked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("was revoked")?;
+        self.recorded.map_or(Ok(()), |time| write!(f, " (on record since {time})"))
+    }
+}
+
+impl Client {
+    /// Asks each member once whether this identity's certificate was revoked.
+    ///
+    /// **When dropped:** nothing has changed.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Identity`] if it has no certificate; a [retryable](Error::is_retryable) one if too few members answer.
+    /// Servers before version 0.2.0 can't.
+    pub async fn revocation(&self, identity: &Identity) -> Result<Option<Revoked>, Error> {
+        self.revocation_of(identity.chain()?).await
+    }
+
+    /// Explains a rejection by the revocation of either party's certificate, if there is one.
+    pub(super) async fn name_revocation(
+        &self,
+        rejection: Rejection,
+        identity: &Identity,
+        mail: &SealedMail,
+    ) -> Rejection {
+        if !matches!(rejection.reason, Reason::Certificate | Reason::Invalid) {
+            return rejection;
+        }
+        let (own, sender) = tokio::join!(self.revocation(identity), self.revocation_of(mail.nro().signer()));
+        let message = match (own, sender) {
+            (Ok(Some(revoked)), _) => {
+                format!("the certificate of {} {revoked}. Ask your CA for a new one", identity.address())
+            }
+            (_, Ok(Some(revoked))) => format!(
+                "the certificate of the sender, {}, {revoked}, so this mail can only expire. The sender must seal it anew \
+                 with a new certificate",
+                mail.terms().sender.address
+            ),
+            _ => return rejection,
+        };
+        Rejection { message, ..rejection }
+    }
+
+    async fn revocation_of(&self, chain: &Chain) -> Result<Option<Revoked>, Error> {
+        let digests =
+            chain.certificates().iter().map(|certificate| Digest::of(certificate).as_bytes().to_vec());
+        let request = &GetRevokedRequest { certificates: digests.collect() };
+        let ask = |client: Self| async move { client.ask_for_revocation(request).await };
+        self.following(FRESH, Instant::now() + self.options.deadline, ask, |_| false).await
+    }
+
+    async fn ask_for_revocation(&self, request: &GetRevokedRequest) -> Result<Option<Revoked>, Error> {
+        let limit = self.options.attempt.min(self.options.deadline);
+        let ask = |(place, channel)| async move {
+            (place, timeout(limit, RevocationsClient::new(channel).get_revoked(request.clone())).await)
+        };
+        let channels = self.roster.nodes.iter().map(|node| node.channel.clone());
+        let mut asking: FuturesUnordered<_> = channels.enumerate().map(ask).collect();
+        let (mut tally, mut times, mut denials) = (self.tally(), Vec::new(), 0);
+        while let Some((place, given)) = asking.next().await {
+            match given {
+                Ok(Ok(answer)) => match answer.get_ref().revoked.first() {
+                    Some(revoked) => times.push(revoked.recorded_millis),
+                    None => denials += 1,
+                },
+                Ok(Err(status)) => _ = tally.hear(place, ask::interpret(&status)),
+                Err(_elapsed) => _ = tally.hear(place, ask::silent(limit)),
+            }
+            let is_agreed = |time: &&u64| times.iter().filter(|other| other == time).count() > self.faults();
+            if let Some(millis) = times.iter().find(is_agreed) {
+                return Ok(Some(Revoked {
+                    recorded: Timestamp::from_millis(*millis).filter(|_| *millis > 0),
+                }));
+            }
+            if denials >= self.trust.view().quorum().denials() {
+                return Ok(None);
+            }
+        }
+        if times.len() > self.faults() {
+            return Ok(Some(Revoked { recorded: None }));
+        }
+        let names: Vec<&str> = self.roster.nodes.iter().map(|node| node.name.as_str()).collect();
+        Err(tally.give_up(&names))
+    }
+}

@@ -1,0 +1,144 @@
+//! Any trust file of a cluster gives the same results as its newest.
+#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost::client::{Client, Disclosure, Event, Options};
+use fairpost::{Protocol, Trust, Verdict, trust, verify};
+use tokio::process::Command;
+use tokio::task::JoinSet;
+
+use crate::support::Behaviour::{self, Dead, Honest, Silent, Unavailable};
+use crate::support::{MAIL, World};
+
+/// Of the first members one answers, and only that it has left.
+const ONE_LEFT: [Behaviour; 4] = [Dead, Silent, Unavailable, Dead];
+
+fn client(trust: &Trust) -> Client {
+    Client::new(trust.clone(), Options { deadline: Duration::from_secs(120), ..Options::default() }).unwrap()
+}
+
+/// The first day's trust, and the cluster after two changes that replaced all servers and the CA.
+fn changed_twice(first_members: [Behaviour; 4]) -> (Trust, Arc<World>, [JoinSet<()>; 3]) {
+    let first = World::new();
+    let second = first.successor();
+    let third = second.successor();
+    let nodes = [first.serve(first_members), second.serve(ONE_LEFT), third.serve([Honest; 4])];
+    (first.trust.clone(), third, nodes)
+}
+
+#[tokio::test]
+async fn every_call_works_with_the_first_trust() {
+    // Servers that go on in their own epoch say "undecided" and confirm postings.
+    for first_members in [ONE_LEFT, [Honest; 4]] {
+        let (first, world, _nodes) = changed_twice(first_members);
+        let (sender, recipient) = (&world.sender, &world.recipient);
+        let seal = || world.sealed_mail(Protocol::Cmp2);
+        let mail = seal();
+        let posting = client(&first).post(sender, &mail).await.unwrap();
+        assert_eq!(posting.verify(&first).unwrap().epoch, 2);
+        assert!(client(&first).status(sender, &mail).await.unwrap().is_none());
+        assert_eq!(client(&first).redeem(recipient, &mail).await.unwrap().verdict, Verdict::Released);
+        assert_eq!(client(&first).status(sender, &mail).await.unwrap().unwrap().verdict, Verdict::Released);
+        let (proof, _) = client(&first).proof(sender, &mail, Disclosure::Content).await.unwrap();
+        assert_eq!(verify::verify(&proof, &first).unwrap().epoch, 2);
+        assert_eq!(client(&first).withdraw(sender, &seal()).await.unwrap().verdict, Verdict::Withdrawn);
+        assert_eq!(client(&first).refuse(recipient, &seal()).await.unwrap().verdict, Verdict::Refused);
+        let watcher = client(&first);
+        let mut watch = watcher.watch(sender, &mail).unwrap();
+        while !matches!(watch.next().await.unwrap().unwrap(), Event::Decided(_)) {}
+    }
+}
+
+#[tokio::test]
+async fn only_present_members_confirm_a_posting() {
+    let first = World::new();
+    let _old = first.serve([Honest; 4]);
+    let (client, mail) = (client(&first.trust), first.sealed_mail(Protocol::Cmp2));
+    assert_eq!(client.post(&first.sender, &mail).await.unwrap().verify(&first.trust).unwrap().epoch, 0);
+    let next = first.successor();
+    let _new = next.serve([Honest; 4]);
+    // The members before would still sign for this mail, and the present ones have removed its CA.
+    let refused = client.post(&first.sender, &mail).await.unwrap_err();
+    assert_eq!(client.known_trust().view().epoch(), 1, "{refused}");
+}
+
+#[tokio::test]
+async fn a_running_watch_moves_to_the_new_members() {
+    let first = World::new();
+    let _old = first.serve([Unavailable; 4]);
+    let (client, mail) = (client(&first.trust), first.sealed_mail(Protocol::Cmp2));
+    assert_eq!(client.latest_trust().await.view().epoch(), 0);
+    let mut watch = client.watch(&first.sender, &mail).unwrap();
+    let next = first.successor();
+    let _new = next.serve([Honest; 4]);
+    // Their answer is that they have removed the sender's CA.
+    let refused = watch.next().await.unwrap_err();
+    assert!(!refused.is_retryable() && !next.watched.lock().unwrap().is_empty(), "{refused}");
+}
+
+#[tokio::test]
+async fn an_earlier_view_may_have_the_last_address() {
+    let first = World::new();
+    let second = first.successor();
+    let third = second.successor();
+    first.tell(&third.trust);
+    let _nodes = [first.serve([Dead, Dead, Honest, Dead]), second.serve([Dead; 4]), third.serve([Honest; 4])];
+    assert_eq!(client(&second.trust).latest_trust().await.view().epoch(), 2);
+}
+
+#[tokio::test]
+async fn shares_of_the_epoch_before_make_a_token() {
+    let first = World::new();
+    let _old = first.serve([Honest; 4]);
+    let mail = first.sealed_mail(Protocol::Cmp2);
+    client(&first.trust).redeem(&first.recipient, &mail).await.unwrap();
+    let next = first.successor();
+    let _new = next.serve([Unavailable; 4]);
+    let (_, report) = client(&next.trust).proof(&first.sender, &mail, Disclosure::Content).await.unwrap();
+    assert_eq!((report.verdict, report.epoch), (Verdict::Released, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_command_works_with_the_first_trust() {
+    let (first, world, _nodes) = changed_twice(ONE_LEFT);
+    let folder = world.write_files();
+    trust::save(&folder.join("cluster.trust"), &first).unwrap();
+    std::fs::write(folder.join("mail.eml"), MAIL).unwrap();
+    let run = async |line: &str, state: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
+        command
+            .args(line.split(' '))
+            .current_dir(&folder)
+            .env_clear()
+            .env("FAIRPOST_CLUSTER", "cluster.trust");
+        command.env("XDG_STATE_HOME", folder.join(state)).output().await.unwrap()
+    };
+    let lines = [
+        "identity check sender.id",
+        "seal --identity sender.id --to recipient.card --post posting --output sealed.eml mail.eml",
+        "show sealed.eml",
+        "post --identity sender.id --output posting sealed.eml",
+        "open --identity recipient.id sealed.eml",
+        "status --identity sender.id sealed.eml",
+        "watch --identity sender.id sealed.eml",
+        "proof --identity sender.id --output proof sealed.eml",
+    ];
+    for (number, line) in lines.into_iter().enumerate() {
+        // Each starts without a cache. Commands that also work offline wait only briefly, which a busy machine may miss.
+        let state = format!("state-{number}");
+        let mut output = run(line, &state).await;
+        for _ in 0..10 {
+            if !output.status.success() {
+                output = run(line, &state).await;
+            }
+        }
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        let cached = trust::newest(&folder.join(state).join("fairpost"), first.clone());
+        assert_eq!(cached.view().epoch(), 2, "{line}");
+    }
+    for line in ["verify --mail sealed.eml proof", "verify --mail sealed.eml posting"] {
+        assert!(run(line, "none").await.status.success(), "{line}");
+    }
+}
