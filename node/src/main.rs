@@ -152,6 +152,7 @@ fn start(
         let spans = exporter.as_ref().map(|exporter| exporter.layer().boxed());
         let layers: Vec<_> = [logs].into_iter().chain(spans).collect();
         tracing_subscriber::registry().with(layers).init();
+        fairpost_node::config::warn_of_ignored_variables();
         let (mut terminate, mut interrupt) =
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         // From now on a SIGHUP ends nothing, also where nobody reloads anything yet: in the key ceremony.

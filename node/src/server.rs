@@ -28,6 +28,7 @@ use fairpost_api::v1::consensus_server::ConsensusServer;
 use fairpost_api::v1::epochs_server::EpochsServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
 use fairpost_api::v1::peer_server::PeerServer;
+use fairpost_api::v1::revocations_server::RevocationsServer;
 use fairpost_api::v1::tokens_server::TokensServer;
 use fairpost_proto::chain;
 use fairpost_proto::ids::ClusterId;
@@ -53,6 +54,7 @@ use crate::api::peer::PeerService;
 
 use crate::api::leader_probes::{self, Trials};
 use crate::api::raft::{RaftService, RaftTransport, connections};
+use crate::api::revoked::RevocationsService;
 use crate::api::tokens::TokensService;
 use crate::api::watch::Watchers;
 use crate::ceremony::Paths;
@@ -189,7 +191,7 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
         disks.log.clone(),
         disks.log_writer.clone(),
         Arc::new(clock::now),
-        config.log.keep(),
+        config.log.keep().within(view.parameters().retention),
     )?;
     let (witness_store, standing) =
         witness::store::Store::open(disks.witness.clone(), disks.witness_writer.clone(), share.as_mut())
@@ -481,6 +483,10 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
         )))
         .add_service(
             ClusterServer::new(ClusterService { name: config.name.clone(), trust: newest.subscribe() })
+                .max_decoding_message_size(limits::QUESTION),
+        )
+        .add_service(
+            RevocationsServer::new(RevocationsService { ledger: ledger.clone() })
                 .max_decoding_message_size(limits::QUESTION),
         )
         .add_service(

@@ -69,7 +69,7 @@ impl Demo {
 fn empty(folder: &Path) -> anyhow::Result<PathBuf> {
     let named = || folder.display().to_string();
     std::fs::create_dir_all(folder).with_context(named)?;
-    if std::fs::read_dir(folder).with_context(named)?.next().is_some() {
+    if fairpost_api::platform::first_entry(folder).with_context(named)?.is_some() {
         bail!("{} is not empty; choose another folder, or remove this one first", folder.display());
     }
     folder.canonicalize().with_context(named)
