@@ -166,7 +166,7 @@ mod tests {
             ("skew ", |draft| draft.parameters.skew = Span::from_millis(10_001)),
             ("grace ", |draft| longer(&mut draft.parameters.grace)),
             ("shortest_lifetime ", |draft| longer(&mut draft.parameters.shortest_lifetime)),
-            ("longest_lifetime ", |draft| longer(&mut draft.parameters.longest_lifetime)),
+            ("longest_lifetime ", |draft| draft.parameters.longest_lifetime = Span::from_seconds(3600)),
             ("retention ", |draft| longer(&mut draft.parameters.retention)),
             ("level 1 -> 2", |draft| draft.parameters.feature_level = 2),
         ];
