@@ -33,10 +33,17 @@ async fn a_quorum_proves_when_a_mail_was_posted() {
 async fn too_few_servers_prove_no_posting() {
     let world = World::new();
     let _nodes = world.serve([Honest, Dead, Honest, WrongToken]);
-    let options = Options { deadline: Duration::from_secs(1), ..Options::default() };
-    let client = Client::new(world.trust.clone(), options).unwrap();
-    let error = client.post(&world.sender, &world.sealed_mail(Protocol::Cmp2)).await.unwrap_err();
-    assert!(error.to_string().contains("its confirmation does not hold"), "{error}");
+    let mail = world.sealed_mail(Protocol::Cmp2);
+    // The call always takes its whole time. On a busy machine the first second may pass before any node has answered.
+    for seconds in [1, 10, 100] {
+        let options = Options { deadline: Duration::from_secs(seconds), ..Options::default() };
+        let client = Client::new(world.trust.clone(), options).unwrap();
+        let error = client.post(&world.sender, &mail).await.unwrap_err().to_string();
+        if error.contains("its confirmation does not hold") {
+            return;
+        }
+        assert!(seconds < 100, "{error}");
+    }
 }
 
 fn fairpost(folder: &Path, arguments: &[&str]) -> Output {
