@@ -15,6 +15,7 @@ use fairpost_api::v1::epochs_server::EpochsServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
 use fairpost_api::v1::history_server::HistoryServer;
 use fairpost_api::v1::peer_server::PeerServer;
+use fairpost_api::v1::revocations_server::RevocationsServer;
 use fairpost_api::v1::tokens_server::TokensServer;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::trust::Trust;
@@ -31,6 +32,7 @@ use super::files::{load_identity, load_trust, read_identity};
 use super::listeners::bind;
 use super::options::{incoming, server};
 use crate::api::admission::Admission;
+use crate::api::revoked::RevocationsService;
 use crate::api::admission::layer::Arrivals;
 use crate::api::audit::AuditService;
 use crate::api::auth::Gate;
@@ -188,11 +190,13 @@ impl Host {
             trust: self.newest.clone(),
             engines: engines.clone(),
         };
+        let revocations = RevocationsService { engines: engines.clone() };
         let audit = AuditService::new(gate.clone(), engines.clone(), history.clone(), halted.clone());
         let history = HistoryService::new(gate.clone(), history.clone(), halted.clone());
         routes
             .add_service(ExchangeServer::new(exchange).max_decoding_message_size(limits::PARTY_REQUEST))
             .add_service(ClusterServer::new(cluster).max_decoding_message_size(limits::QUESTION))
+            .add_service(RevocationsServer::new(revocations).max_decoding_message_size(limits::QUESTION))
             .add_service(AuditServer::new(audit))
             .add_service(HistoryServer::new(history).max_decoding_message_size(limits::QUESTION))
             .add_service(
