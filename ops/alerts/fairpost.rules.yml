@@ -206,17 +206,27 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The next epoch's server at {{ $labels.instance }} of {{ $labels.job }} fails"
-          description: "The server that {{ $labels.instance }} runs beside itself for the next epoch has ended again and again."
+          summary: "An epoch other than the current one fails at {{ $labels.instance }} of {{ $labels.job }}"
+          description: "The current epoch is served. The previous or the next one fails again and again."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnextserverfails"
+
+      - alert: FairpostHistoryAtRisk
+        expr: min by (job) (fairpost_history_fewest_holders) < max by (job) (fairpost_quorum)
+        for: 30m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Too few members of {{ $labels.job }} hold a past epoch"
+          description: "Less than a quorum of the current members holds it. Keep the machines of former members running."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairposthistoryatrisk"
 
       - alert: FairpostEpochNotRetired
         expr: max by (job, instance) (fairpost_epoch_before_until_timestamp_seconds) > 0 < time()
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has not retired the epoch before"
-          description: "The last deadline of the epoch before is over, and its servers are still needed for its proofs."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} lacks the epoch before"
+          description: "The last deadline of the epoch before is over, and this member still does not hold its history."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochnotretired"
 
       - alert: FairpostShareNotErased

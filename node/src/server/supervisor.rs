@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, FutureExt as _, join_all, select_all};
+use metrics::{counter, describe_counter};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -39,6 +40,7 @@ const TICK: Duration = Duration::from_millis(250);
 const PROMOTION: Duration = Duration::from_secs(5);
 /// How long to wait before an epoch that has failed is started again.
 const RETRY: Duration = Duration::from_secs(10);
+const FAILURES: &str = "fairpost_next_server_ends_total";
 
 /// One epoch of this member.
 pub(super) struct Slot {
@@ -85,7 +87,9 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(super) const fn new(host: Host) -> Self {
+    pub(super) fn new(host: Host) -> Self {
+        describe_counter!(FAILURES, "How often an epoch other than the current one has failed, or failed to start.");
+        counter!(FAILURES).increment(0);
         Self { host, slots: BTreeMap::new() }
     }
 
@@ -160,6 +164,7 @@ impl Supervisor {
                 if is_newest || engine.wants_restart() {
                     return Ok(false);
                 }
+                counter!(FAILURES).increment(1);
                 self.stop_engine(key, State::Due(Instant::now() + RETRY)).await;
             } else {
                 let joining = self.host.engines.pending().and_then(|pending| pending.joining);
@@ -263,6 +268,7 @@ impl Supervisor {
             Err(error) if self.is_vital(key) => return Err(error),
             Err(error) => {
                 error!(%error, "an epoch other than the current one does not start");
+                counter!(FAILURES).increment(1);
                 State::Due(Instant::now() + RETRY)
             }
         };

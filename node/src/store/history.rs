@@ -23,6 +23,8 @@
 
 mod import;
 mod retention;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -243,7 +243,27 @@ tests:
               description: "Some servers have signed that their epoch ends, and too few others have. What is sealed after that is not decided."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochhalfended"
               summary: "A change of fairpost hangs"
-  # The last deadline of the epoch before passes, and only n2 has retired it.
+  # Two members hold an epoch for forty minutes, and then three, while the fourth still fetches it.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_history_fewest_holders{job="fairpost", instance="n1"}', values: '2x40 3x60'}
+      - {series: 'fairpost_quorum{job="fairpost", instance="n1"}', values: '3x100'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: FairpostHistoryAtRisk
+        exp_alerts: []
+      - eval_time: 35m
+        alertname: FairpostHistoryAtRisk
+        exp_alerts:
+          - exp_labels: {job: fairpost, severity: critical}
+            exp_annotations:
+              description: "Less than a quorum of the current members holds it. Keep the machines of former members running."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairposthistoryatrisk"
+              summary: "Too few members of fairpost hold a past epoch"
+      - eval_time: 90m
+        alertname: FairpostHistoryAtRisk
+        exp_alerts: []
+  # The last deadline of the epoch before passes, and only n2 holds it.
   - interval: 15s
     input_series:
       - {series: 'fairpost_epoch_before_until_timestamp_seconds{job="fairpost", instance="n1"}', values: '240x40'}
@@ -257,10 +277,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The last deadline of the epoch before is over, and its servers are still needed for its proofs."
+              description: "The last deadline of the epoch before is over, and this member still does not hold its history."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochnotretired"
-              summary: "n1 of fairpost has not retired the epoch before"
-  # The server of the next epoch ends again and again.
+              summary: "n1 of fairpost lacks the epoch before"
+  # An epoch other than the current one fails again and again.
   - interval: 15s
     input_series:
       - {series: 'fairpost_next_server_ends_total{job="fairpost", instance="n1"}', values: '0+1x20 20x100'}
@@ -271,9 +291,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The server that n1 runs beside itself for the next epoch has ended again and again."
+              description: "The current epoch is served. The previous or the next one fails again and again."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnextserverfails"
-              summary: "The next epoch's server at n1 of fairpost fails"
+              summary: "An epoch other than the current one fails at n1 of fairpost"
   # It was started again once.
   - interval: 15s
     input_series:

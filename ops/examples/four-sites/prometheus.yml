@@ -29,6 +29,3 @@ scrape_configs:
       - source_labels: [__address__]
         regex: '([^.]+)\..*'
         target_label: instance
-  # After a change of the cluster, a second job like this one for the next epoch's servers:
-  # - job_name: fairpost-1
-  #   metrics_path: /7510/metrics

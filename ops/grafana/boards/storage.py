@@ -106,4 +106,21 @@ PANELS = [
         [(rate("fairpost_evidence_dropped_total"), "{{instance}}")],
         min=0,
     ),
+    panel(
+        "History",
+        "How many current members hold the past epoch that the fewest hold, and how many past epochs each one lacks.",
+        "none",
+        [
+            (f"min({series('fairpost_history_fewest_holders')})", "fewest holders"),
+            (series("fairpost_history_epochs_missing"), "missing at {{instance}}"),
+        ],
+        min=0,
+    ),
+    panel(
+        "History catch-up",
+        "Verdicts that each member has yet to fetch of the epoch that it is fetching.",
+        "none",
+        [(series("fairpost_history_verdicts_to_fetch"), "{{instance}}")],
+        min=0,
+    ),
 ]

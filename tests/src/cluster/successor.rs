@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use fairpost_node::epochs::layout;
 use fairpost_ops::evidence::parse_time;
 use fairpost_ops::operator::Operator;
 use fairpost_proto::ids::Timestamp;
@@ -160,8 +161,7 @@ impl Cluster {
     /// Waits until the epoch before has handed over its open mails, and all its members but these have erased their shares.
     pub async fn handed_over(&self, but: &[&str]) -> anyhow::Result<()> {
         let done = async || {
-            let status: serde_json::Value =
-                serde_json::from_slice(&self.ctl("status -o json").await.ok()?.out).ok()?;
+            let status = self.report().await?;
             let before = status.get("earlier_epochs")?.get(0)?;
             (before.get("is_handed_over")? == true && before.get("shares_left")? == &serde_json::json!(but))
                 .then_some(())
@@ -169,25 +169,52 @@ impl Cluster {
         eventually("the hand-over", done).await
     }
 
-    /// Has a member's owner retire an epoch that has handed over, by the backup in this folder, which is brought up to date if that is asked for. The
-    /// server runs again afterwards.
-    pub async fn retire(&mut self, index: usize, epoch: u32, backup: &Path) -> anyhow::Result<()> {
-        let (dir, epoch, backup) =
-            (self.path().display().to_string(), epoch.to_string(), backup.display().to_string());
-        let node = self.node(index)?;
-        let (name, config) = (node.name.clone(), node.config.display().to_string());
-        loop {
-            self.stop(index).await?;
-            let retire = ["node", "retire", "--config", &config, "--epoch", &epoch, &backup];
-            let retired = run("fairpostctl", retire, b"").await?;
-            self.launch(index)?;
-            if retired.code == Some(0) {
-                return Ok(());
+    /// The JSON of `fairpostctl status`.
+    pub async fn report(&self) -> Option<serde_json::Value> {
+        serde_json::from_slice(&self.ctl("status -o json").await.ok()?.out).ok()
+    }
+
+    /// Waits until `health` says fine, or complains only of this machine's disk.
+    pub async fn healthy(&self) -> anyhow::Result<()> {
+        let mut last = None;
+        let is_fine = async || {
+            if self.ctl("health").await.ok()?.code == Some(0) {
+                return Some(());
             }
-            ensure!(retired.err.contains("save again"), "{retired:?}");
-            let save = ["backup", "save", "--dir", &dir, "--epoch", &epoch, "--node", &name, &backup];
-            eventually("a newer backup", async || ctl(&save).await.ok()).await?;
-        }
+            last = self.report().await;
+            let alarms = last.as_ref()?.get("alarm_details")?.as_array()?;
+            let is_disk = |alarm: &serde_json::Value| Some(alarm.get("alarm")?.as_str()?.starts_with("disk"));
+            (!alarms.is_empty() && alarms.iter().all(|alarm| is_disk(alarm) == Some(true))).then_some(())
+        };
+        eventually("a healthy cluster", is_fine).await.with_context(|| format!("{last:#?}"))
+    }
+
+    /// Waits until every current member holds every past epoch.
+    pub async fn replicated(&self) -> anyhow::Result<()> {
+        let (view, mut last) = (self.trust.view(), None);
+        let is_held = async || {
+            last = self.report().await;
+            let epochs = last.as_ref()?.get("history")?.as_array()?;
+            let holders = |epoch: &serde_json::Value| Some(epoch.get("holders")?.as_array()?.len());
+            let held = epochs.iter().filter(|epoch| holders(epoch) == Some(view.members().len()));
+            (held.count() == view.epoch() as usize).then_some(())
+        };
+        eventually("the history on all members", is_held).await.with_context(|| format!("{last:#?}"))
+    }
+
+    /// A node's first data directory.
+    pub fn data(&self, index: usize) -> PathBuf {
+        self.nodes.get(index).map(|node| node.config.with_file_name("data")).unwrap_or_default()
+    }
+
+    /// Waits until this node has the databases of one epoch only.
+    pub async fn retired(&self, index: usize) -> anyhow::Result<()> {
+        let data = self.data(index);
+        let has_one = async || {
+            let later = layout::later_epochs(&data).len();
+            (later + usize::from(layout::has_databases(&data)) == 1).then_some(())
+        };
+        eventually("the retirement of past epochs", has_one).await.with_context(|| self.log(index))
     }
 
     fn operator_key(&self) -> String {

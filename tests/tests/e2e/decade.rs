@@ -1,4 +1,5 @@
-//! What ten years bring, one after the other: other sizes, other members, other operators and authorities, new shares, and the loss of all disks.
+//! Ten years under an operator who does nothing after `change apply` but switch machines off when `health` says fine.
+//! At the end all disks are lost.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,9 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
+use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, DEADLINE, People, Settings, begun, mail, open, prove, run};
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
 
+use crate::epochs::approved;
 use crate::loss::ctl;
 
 const HOUR: Span = Span::from_seconds(3600);
@@ -21,7 +26,7 @@ async fn load(
     stop: &Arc<AtomicBool>,
 ) -> tokio::task::JoinHandle<(usize, usize)> {
     let (people, stop, trust) = (Arc::clone(people), Arc::clone(stop), cluster.trust.clone());
-    let client = Client::new(trust.clone(), Options::default()).unwrap();
+    let client = Client::new(trust.clone(), Options { deadline: DEADLINE, ..Options::default() }).unwrap();
     let opened = AtomicUsize::default();
     tokio::spawn(async move {
         let mut failed = 0;
@@ -40,50 +45,140 @@ async fn load(
     })
 }
 
+/// The nodes that are members now, by index.
+fn members(cluster: &Cluster) -> Vec<usize> {
+    let is_member = |node: &usize| cluster.trust.view().member_by_name(&cluster.nodes[*node].name).is_some();
+    (0..cluster.nodes.len()).filter(is_member).collect()
+}
+
+/// Kills a member at a random moment within this time, and starts it again.
+async fn crash(cluster: &mut Cluster, within_millis: u64) {
+    let node = *members(cluster).choose(&mut rand::thread_rng()).unwrap();
+    let pause = rand::thread_rng().gen_range(0..within_millis);
+    tokio::time::sleep(Duration::from_millis(pause)).await;
+    eprintln!("killing {} after {pause} ms", cluster.nodes[node].name);
+    cluster.kill(node).unwrap();
+    cluster.launch(node).unwrap();
+}
+
+/// Applies a change, with a crash during it and one after it. Machines that have left are destroyed at once when
+/// `health` says fine.
+async fn change(cluster: &mut Cluster, words: &[&str]) {
+    eprintln!("epoch {}: {words:?}", cluster.trust.view().epoch() + 1);
+    approved(cluster, words).await;
+    let dir = cluster.path().display().to_string();
+    let file = format!("{dir}/cluster.change");
+    let apply = async {
+        loop {
+            let applied = run("fairpostctl", ["change", "apply", "--dir", &dir, &file], b"").await.unwrap();
+            if applied.code != Some(75) {
+                return applied;
+            }
+            eprintln!("{applied:?}");
+        }
+    };
+    let (applied, ()) = tokio::join!(fairpost_tests::within("the change", apply), crash(cluster, 3000));
+    let applied = applied.unwrap();
+    assert_eq!(applied.code, Some(0), "{applied:?}");
+    cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
+    begun(&applied).await;
+    crash(cluster, 3000).await;
+    cluster.healthy().await.unwrap();
+    let members = members(cluster);
+    for node in (0..cluster.nodes.len()).filter(|node| !members.contains(node)) {
+        if cluster.process_id(node).is_some() {
+            cluster.kill(node).unwrap();
+            fs::remove_dir_all(cluster.data(node)).unwrap();
+        }
+    }
+}
+
+/// Each member, with all others off, proves every mail.
+async fn each_member_proves(cluster: &mut Cluster, people: &People, mails: &mut [SealedMail]) {
+    let members = members(cluster);
+    members.iter().for_each(|node| cluster.kill(*node).unwrap());
+    for (place, node) in members.iter().enumerate() {
+        cluster.launch(*node).unwrap();
+        let client = cluster.client(place).unwrap();
+        for sealed in &mut *mails {
+            assert_eq!(prove(&client, people, sealed).await.unwrap().verdict, Verdict::Released);
+        }
+        cluster.kill(*node).unwrap();
+    }
+    members.iter().for_each(|node| cluster.launch(*node).unwrap());
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_outlives_ten_years() {
+async fn a_lazy_operator_loses_no_mail() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Arc::new(People::new(&cluster).unwrap());
     let first = cluster.trust.clone();
-    let client = cluster.client(0).unwrap();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut opened, mut waiting) = (seal(&cluster), seal(&cluster));
-    assert_eq!(open(&client, &people, &mut opened).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut opened).await.unwrap(), mail());
     let stop = Arc::new(AtomicBool::default());
     let loaded = load(&cluster, &people, &stop).await;
 
-    // Four servers, seven, five, four: none of the first is left in the end.
-    let mut cards = Vec::new();
-    for name in ["n5", "n6", "n7"] {
-        cards.push(cluster.recruit(name).await.unwrap().display().to_string());
-    }
-    let cards: Vec<&str> = cards.iter().map(String::as_str).collect();
-    begun(&cluster.change(&[&["member", "add"], &cards[..]].concat()).await.unwrap()).await;
-    assert_eq!(cluster.trust.view().quorum().f(), 2);
-    begun(&cluster.change(&["member", "remove", "n1", "n2"]).await.unwrap()).await;
-    begun(&cluster.change(&["member", "remove", "n3"]).await.unwrap()).await;
-    let card = cluster.recruit("n8").await.unwrap().display().to_string();
-    begun(&cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap()).await;
-    // Whoever was asked on the first day answers still.
-    assert_eq!(open(&client, &people, &mut waiting).await.unwrap(), mail());
-
-    // Another operator, another authority, new shares.
     let path = |name: &str| cluster.path().join(name).display().to_string();
     let (key, public, ca) = (path("cleo.key"), path("cleo.pub"), path("next-ca"));
-    let made = fairpost_tests::run("fairpostctl", ["operator", "new", "--out", &key], b"").await.unwrap();
-    fs::write(&public, made.out).unwrap();
+    fs::write(&public, run("fairpostctl", ["operator", "new", "--out", &key], b"").await.unwrap().out)
+        .unwrap();
     ctl(0, &["ca", "init", "--dir", &ca, "--name", "Next CA"]).await;
-    let authority = format!("{ca}/ca.crt");
-    begun(&cluster.change(&["operator", "add", &public]).await.unwrap()).await;
-    begun(&cluster.change(&["authority", "add", &authority]).await.unwrap()).await;
-    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
-    assert_eq!(cluster.trust.view().anchors().len(), 2);
+    // A word with a plus is a new machine's card.
+    let changes = [
+        "member replace n1 --with +n5",
+        "member replace n2 --with +n6",
+        "member replace n3 --with +n7",
+        "member replace n4 --with +n8",
+        "key refresh",
+        "member add +n9 +n10 +n11",
+        "member remove n5 n6",
+        "member remove n7",
+        &format!("operator add {public}"),
+        &format!("authority add {ca}/ca.crt"),
+        "member replace n8 --with +n12",
+        "key refresh",
+        "member replace n9 --with +n13",
+        "key refresh",
+        "key refresh",
+    ];
+    let (mut mails, mut addresses) = (Vec::new(), Vec::new());
+    for line in changes {
+        let mut sealed = seal(&cluster);
+        assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), mail());
+        mails.push(sealed);
+        let mut words = Vec::new();
+        for word in line.split(' ') {
+            words.push(match word.strip_prefix('+') {
+                Some(name) => cluster.recruit(name).await.unwrap().display().to_string(),
+                None => word.to_owned(),
+            });
+        }
+        Box::pin(change(&mut cluster, &words.iter().map(String::as_str).collect::<Vec<_>>())).await;
+        addresses
+            .extend(cluster.trust.view().members().iter().map(|it| (it.name.clone(), it.address.clone())));
+    }
+    assert_eq!((cluster.trust.view().epoch(), cluster.trust.view().anchors().len()), (15, 2));
+    for member in cluster.trust.view().members() {
+        assert!(addresses.iter().all(|(name, address)| *name != member.name || *address == member.address));
+    }
     stop.store(true, Ordering::Relaxed);
     let (count, failed) = loaded.await.unwrap();
     eprintln!("{count} mails opened meanwhile, {failed} did not");
     assert!(count > 100 && failed == 0, "{count} opened, {failed} failed");
 
-    // All disks are lost at once. What is elsewhere: copies of three shares, and a backup of each epoch.
+    cluster.replicated().await.unwrap();
+    for node in members(&cluster) {
+        cluster.retired(node).await.unwrap();
+    }
+    Box::pin(each_member_proves(&mut cluster, &people, &mut mails)).await;
+    for sealed in [&mut opened, &mut waiting] {
+        assert_eq!(open(&cluster.client(0).unwrap(), &people, sealed).await.unwrap(), mail());
+        prove(&cluster.client(0).unwrap(), &people, sealed).await.unwrap();
+    }
+    cluster.healthy().await.unwrap();
+
+    // All disks are lost at once. What is elsewhere: copies of three shares, and the first backup ever made.
     let elsewhere = tempfile::tempdir().unwrap();
     let text = |name: &str| elsewhere.path().join(name).display().to_string();
     let (dir, backup, passphrase) =
@@ -93,37 +188,34 @@ async fn a_cluster_outlives_ten_years() {
     let newest = cluster.trust.view().epoch();
     ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).await;
     let mut copies = Vec::new();
-    for name in ["n5", "n6", "n7"] {
+    for name in ["n10", "n11", "n12"] {
         let config =
             cluster.nodes.iter().find(|node| node.name == name).unwrap().config.display().to_string();
         let copy = elsewhere.path().join(name);
         let made = ["share", "copy", "--config", &config, "--passphrase-file", &passphrase];
-        fs::write(&copy, fairpost_tests::run("fairpostctl", made, b"").await.unwrap().out).unwrap();
+        fs::write(&copy, run("fairpostctl", made, b"").await.unwrap().out).unwrap();
         copies.push(copy);
     }
-    for server in 0..cluster.nodes.len() {
+    for server in members(&cluster) {
         cluster.kill(server).unwrap();
-        // Its later servers end after it, and write until then.
-        let folder = cluster.nodes[server].config.parent().unwrap();
-        eventually("the loss of a disk", async || fs::remove_dir_all(folder).ok()).await.unwrap();
+        fs::remove_dir_all(cluster.nodes[server].config.parent().unwrap()).unwrap();
     }
     let names = [
-        ("n5", Some(copies[0].as_path())),
-        ("n6", Some(copies[1].as_path())),
-        ("n7", Some(copies[2].as_path())),
-        ("n9", None),
+        ("n10", Some(copies[0].as_path())),
+        ("n11", Some(copies[1].as_path())),
+        ("n12", Some(copies[2].as_path())),
+        ("n14", None),
     ];
     let mut last = cluster.after_loss(&names, passphrase.as_ref()).await.unwrap();
-    for server in 0..4 {
-        let config = last.nodes[server].config.display().to_string();
-        ctl(0, &["backup", "restore", "--config", &config, &backup]).await;
-        last.launch(server).unwrap();
-    }
+    ctl(0, &["backup", "restore", "--config", &last.nodes[0].config.display().to_string(), &backup]).await;
+    (0..4).for_each(|server| last.launch(server).unwrap());
     let applied = cluster.apply(&mut last).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}\n{}", last.log(0));
     for server in 0..4 {
         last.ready(server).await.unwrap();
     }
+
+    last.replicated().await.unwrap();
 
     // The first day's mails open, and are proven, by the first trust file and the last.
     let client = last.client(1).unwrap();

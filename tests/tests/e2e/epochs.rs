@@ -23,7 +23,7 @@ use crate::loss::ctl;
 const HOUR: Span = Span::from_seconds(3600);
 
 /// Waits until all servers are ready, and nothing is wrong but how full this machine's disk is.
-async fn fine(dir: &str) {
+pub(crate) async fn fine(dir: &str) {
     let probe = async || {
         let told = run("fairpostctl", ["status", "--dir", dir, "-o", "json"], b"").await.ok()?;
         let report: serde_json::Value = serde_json::from_slice(&told.out).ok()?;
@@ -95,18 +95,16 @@ async fn members_change_again_and_again() {
     );
 
     // The newest epoch needs nobody of those before, and stands a loss of its own.
+    third.healthy().await.unwrap();
     (0..3).for_each(|server| first.kill(server).unwrap());
     (0..4).for_each(|server| second.kill(server).unwrap());
     third.kill(0).unwrap();
     let mut alone = seal(&third);
     assert_eq!(open(&new, &people, &mut alone).await.unwrap(), mail());
     assert_eq!(prove(&new, &people, &mut alone).await.unwrap().verdict, Verdict::Released);
-    // But proofs of the epochs before wait for their servers, and operators hear of that.
-    let alarms = async || {
-        let status = String::from_utf8(third.ctl("status").await.ok()?.out).ok()?;
-        status.contains("alarm    no server of epoch 1 answers").then_some(())
-    };
-    eventually("the alarm", alarms).await.unwrap();
+    for sealed in [&mut before, &mut behind] {
+        assert_eq!(prove(&new, &people, sealed).await.unwrap().verdict, Verdict::Released);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,7 +152,7 @@ async fn operators_alone_renew_and_replace() {
     assert_eq!(prove(&first, &people, &mut replaced).await.unwrap().epoch, 2);
     fine(&dir).await;
 
-    // A server that is started again has its later ones back, and takes them along when it ends.
+    // A restart finds the newest epoch.
     cluster.kill(0).unwrap();
     cluster.launch(0).unwrap();
     fine(&dir).await;
@@ -206,15 +204,11 @@ async fn a_cancelled_change_is_never_applied() {
         ],
     )
     .await;
-    let status = cluster.ctl("status").await.unwrap();
-    // On a slow machine the old epoch is over by now.
-    let old = std::fs::read_to_string(Path::new(&config).with_file_name("share.toml")).unwrap();
-    let is_closed = String::from_utf8_lossy(&status.out).contains("in epoch 0: n1: its share is closed");
-    assert!(is_closed || !old.contains("share = "), "{status:?}");
     // A share that is closed is erased all the same, and then nothing is owed for it.
     cluster.handed_over(&[]).await.unwrap();
     fine(&dir).await;
-    assert!(ctl(0, &open).await.contains("the share is erased"));
+    cluster.retired(0).await.unwrap();
+    ctl(0, &open).await;
 
     let late = ctl(1, &["change", "cancel", "--dir", &dir, &change]).await;
     assert!(late.contains("too late"), "{late}");
@@ -276,11 +270,11 @@ async fn a_revoked_certificate_opens_no_further_mail() {
         assert!(open(&client, &people, mail_of).await.is_err());
     }
 
-    // What only the old epoch is told, its servers hand on.
+    // The first trust file leads to the newest epoch.
     let revoked =
         ctl(0, &["cert", "revoke", "--dir", &dir, "--cluster", &first, &sender.display().to_string(), &crl])
             .await;
-    assert!(revoked.contains("is revoked in epoch 0"), "{revoked}");
+    assert!(revoked.contains("is revoked in epoch 1"), "{revoked}");
     let known = async || {
         let listed = AdminClient::new(cluster.operator_channel(0).ok()?)
             .list_revocations(ListRevocationsRequest {})
@@ -310,6 +304,7 @@ async fn a_change_ends_without_its_operator() {
     }
     let hangs = ctl(3, &["status", "--dir", &cluster.path().display().to_string()]).await;
     assert!(hangs.contains("n1 has signed that its epoch ends"), "{hangs}");
+    assert_eq!(cluster.report().await.unwrap()["change"]["epoch"], 1);
 
     cluster.launch(2).unwrap();
     cluster.launch(3).unwrap();
@@ -391,7 +386,7 @@ async fn approved_refresh(cluster: &Cluster) -> ApprovedChange {
 }
 
 /// What these words of `fairpostctl` propose, with the operator's approval, in `cluster.change`.
-async fn approved(cluster: &Cluster, words: &[&str]) -> ApprovedChange {
+pub(crate) async fn approved(cluster: &Cluster, words: &[&str]) -> ApprovedChange {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     let words = [words, &["--dir", &dir]].concat();
     let made = run("fairpostctl", words, b"").await.unwrap();

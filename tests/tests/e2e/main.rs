@@ -19,6 +19,7 @@ mod demo;
 mod docs;
 mod epochs;
 mod exchange;
+mod history;
 mod hostile;
 mod kill;
 mod leader;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, People, Settings, certified, eventually, open, prove};
+use fairpost_tests::{Cluster, People, Settings, begun, certified, eventually, open, prove};
 
 /// Receipts come within twice the skew of their deadline, so the witness store keeps them as well.
 const SHORT: Settings = Settings {
@@ -74,4 +74,29 @@ async fn no_file_has_an_address_after_the_retention() {
     assert!(erased.is_ok(), "{left:#?}");
     // Their certificates are stored again when they come back.
     Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, 2).await)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ended_epochs_drop_addresses_as_well() {
+    // Long enough for the epoch to end first.
+    let mut cluster =
+        Cluster::start(Settings { skew_millis: 2000, retention_seconds: 50, ..SHORT }).await.unwrap();
+    let person =
+        |name| certified(&cluster.ca(), &format!("{name}@example.org"), 365, fairpost::now()).unwrap();
+    let [sender, recipient] = NAMES.map(person);
+    let (people, others) = (People { sender, recipient }, People::new(&cluster).unwrap());
+    Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, 0).await)).await.unwrap();
+    let card = cluster.recruit("n5").await.unwrap().display().to_string();
+    begun(&cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap()).await;
+    cluster.replicated().await.unwrap();
+
+    let mut left = Vec::new();
+    let erased = async || {
+        exchange(&cluster, &others, 0).await?;
+        let found = [0, 1, 2, 4].map(|node| files_with_names(&cluster.data(node)));
+        left = found.into_iter().collect::<Option<Vec<_>>>()?.concat();
+        left.is_empty().then_some(())
+    };
+    let erased = Box::pin(eventually("the erasure", erased)).await;
+    assert!(erased.is_ok(), "{left:#?}");
 }

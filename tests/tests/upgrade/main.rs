@@ -201,12 +201,7 @@ async fn released_clients_outlive_their_servers() {
     desk.open(&old, &waiting).await;
     desk.open(&old, &desk.seal(&old).await).await;
 
-    let backup = cluster.path().join("backup");
-    let saved = ctl(&cluster, &new, &format!("backup save {}", backup.display())).await;
-    assert_eq!(saved.code, Some(0), "{saved:?}");
-    for node in 0..4 {
-        cluster.retire(node, 0, &backup).await.unwrap();
-    }
+    cluster.replicated().await.unwrap();
     desk.open(&old, &proved).await;
     desk.prove(&old, &proved).await;
     // What the next epoch has decided, they open and judge; to fetch its proof they need the new trust file.

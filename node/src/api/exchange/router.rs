@@ -76,7 +76,8 @@ impl ExchangeRouter {
         match newest.contact.ledger.tenure().owner_of(nro) {
             Owner::This => return Ok(Route::Engine(newest)),
             Owner::Next => {
-                return Forwarding::new(&self.history, request, &newest, Direction::Later).map(Route::Forward);
+                return Forwarding::new(&self.history, request, &newest, Direction::Later)
+                    .map(Route::Forward);
             }
             Owner::Before => {}
         }

@@ -164,8 +164,12 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Sto
     let Setting { host, config, trust, disks, .. } = *setting;
     let (view, ledger, identity) = (trust.view(), &disks.ledger, &host.succession.identity);
     let clock = Arc::new(clock::now);
-    let log =
-        consensus::LogStore::open(disks.log.clone(), disks.log_writer.clone(), clock, config.log.keep().within(view.parameters().retention))?;
+    let log = consensus::LogStore::open(
+        disks.log.clone(),
+        disks.log_writer.clone(),
+        clock,
+        config.log.keep().within(view.parameters().retention),
+    )?;
     let (witness, signing) =
         witness::store::Store::open(disks.witness.clone(), disks.witness_writer.clone(), share).await?;
     // Where this node alone elects, nobody else can have had a vote that it has forgotten.

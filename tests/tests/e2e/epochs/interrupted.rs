@@ -38,7 +38,8 @@ async fn of_two_changes_at_once_one_holds() {
     fairpost::ca::init(folder.path(), "Next CA", fairpost::now()).unwrap();
     let authority = folder.path().join("ca.crt").display().to_string();
     // The second leads to the same view but for its shares, or to another one.
-    for second in [&["key", "refresh"][..], &["authority", "add", &authority]] {
+    // Without another lifetime, two refreshes within one second would be the same change.
+    for second in [&["key", "refresh", "--days", "3"][..], &["authority", "add", &authority]] {
         let cluster = cluster().await;
         let first = approved_refresh(&cluster).await;
         let shares = new_shares(&cluster, &first).await;

@@ -1,4 +1,4 @@
-//! The servers of old epochs retire, and nothing is lost.
+//! One process serves all epochs, and those that have ended retire by themselves.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,14 +7,13 @@ use std::path::Path;
 use fairpost::client::{Client, Error, Reason, Rejection};
 use fairpost_node::config::Config;
 use fairpost_node::keys::{CopyKey, Passphrase};
-use fairpost_ops::backup::parts;
 use fairpost_ops::lineage;
 use fairpost_ops::share::read_copy;
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::stage::patient;
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove, run};
 
-use super::{HOUR, fine};
+use super::HOUR;
 use crate::loss::ctl;
 
 fn text(path: &Path) -> String {
@@ -33,30 +32,26 @@ async fn copies_the_newest_share(cluster: &Cluster) {
         .unwrap();
 }
 
-/// n1 stays as long as anything speaks against its end. One backup lacks a verdict, and the other is whole.
-async fn retires_not_yet(cluster: &mut Cluster, stale: &Path, _: &Path) {
-    let path = cluster.nodes[0].config.clone();
-    let (config, stale) = (text(&path), text(stale));
-    let refused = async |code, more: &[&str], says: &str| {
-        let said = ctl(code, &[&["node", "retire", "--config", &config], more].concat()).await;
-        assert!(said.contains(says), "{said}");
-    };
-    refused(1, &["--even-so", "--epoch", "0", &stale], "has to be stopped first").await;
-    cluster.stop(0).await.unwrap();
-    // As if too few had settled.
-    let (settled, aside) = (path.with_file_name("data/epoch-settled"), path.with_file_name("aside"));
-    fs::rename(&settled, &aside).unwrap();
-    refused(75, &["--epoch", "0", &stale], "may be accepted until").await;
-    refused(1, &["--even-so", "--epoch", "1", &stale], "epoch 0 has not retired yet").await;
-    refused(1, &["--even-so", "--epoch", "0"], "name a folder").await;
-    refused(1, &["--even-so", "--epoch", "0", &stale], "of the verdicts of n1").await;
-    assert!(path.with_file_name("share.toml").exists());
-    fs::rename(&aside, &settled).unwrap();
-    cluster.launch(0).unwrap();
+/// How many files the process of this node has open, and the ids of its children.
+fn resources(cluster: &Cluster, node: usize) -> (usize, String) {
+    let process = format!("/proc/{}", cluster.process_id(node).unwrap());
+    let files = fs::read_dir(format!("{process}/fd")).unwrap().flatten();
+    let files = files.filter_map(|file| fs::read_link(file.path()).ok());
+    let threads = fs::read_dir(format!("{process}/task")).unwrap().flatten();
+    let children = threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
+    // Table files come and go with compactions; a database has one lock.
+    (files.filter(|file| file.to_string_lossy().contains("/LOCK")).count(), children.collect())
+}
+
+async fn refresh(cluster: &mut Cluster) {
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_epoch_retires_and_takes_nothing_along() {
+async fn one_process_and_port_serve_every_epoch() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (people, first) = (People::new(&cluster).unwrap(), cluster.trust.clone());
     let (dir, first_file) = (text(&cluster.path()), cluster.path().join("first.trust"));
@@ -66,68 +61,89 @@ async fn an_epoch_retires_and_takes_nothing_along() {
     // Each time one that has not heard of any change.
     let client = || Client::new(first.clone(), patient(0)).unwrap();
     let seal = || people.seal_for(&first, Protocol::Cmp2, HOUR).unwrap();
-    let (mut early, mut late, mut last, mut never) = (seal(), seal(), seal(), seal());
+    let (mut early, mut late, mut never) = (seal(), seal(), seal());
     open(&client(), &people, &mut early).await.unwrap();
-    let [stale, whole, newer] = ["stale", "whole", "newer"].map(|name| cluster.path().join(name));
-    let save = async |folder: &Path| {
-        ctl(0, &[&["backup", "save", "--node", "n1", &text(folder)], &first_day[..]].concat()).await
-    };
-    save(&stale).await;
-    open(&client(), &people, &mut late).await.unwrap();
-    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
-    cluster.handed_over(&[]).await.unwrap();
-    fine(&dir).await;
-    copies_the_newest_share(&cluster).await;
-
-    // The nightly backup goes on with both epochs, by the trust file that it has always had.
-    let saved = save(&whole).await;
-    assert!(saved.contains("of epoch 0") && saved.contains("of epoch 1"), "{saved}");
-    let leaves =
-        |folder| parts(folder).unwrap().into_iter().rfind(|part| part.header.epoch == 0).unwrap().header.size;
-    let longer = async || {
-        save(&whole).await;
-        (leaves(&whole) > leaves(&stale)).then_some(())
-    };
-    eventually("a backup with the late mail", longer).await.unwrap();
-    Box::pin(retires_not_yet(&mut cluster, &stale, &whole)).await;
-
-    for server in 0..4 {
-        cluster.retire(server, 0, &whole).await.unwrap();
-        assert!(!cluster.nodes[server].config.with_file_name("share.toml").exists());
-    }
-    fine(&dir).await;
     let config = text(&cluster.nodes[0].config);
-    assert!(ctl(0, &["config", "validate", "--config", &config]).await.contains("epochs/1"));
-    ctl(0, &["cert", "renew", "--config", &config]).await;
-    // Whoever means the old servers does not get the new ones.
-    let status = ctl(75, &[&["status"], &first_day[..]].concat()).await;
-    assert!(status.contains("has retired: `fairpostctl change fetch`"), "{status}");
+    let retire = ["node", "retire", "--config", &config, "--epoch", "0"];
+    assert!(ctl(1, &retire).await.contains("only an epoch that a change has ended"));
 
-    // The next epoch goes the same way, by a backup that has nothing of the first.
-    let mut second = seal();
+    refresh(&mut cluster).await;
+    let (mut second, after_one) = (seal(), resources(&cluster, 0));
     open(&client(), &people, &mut second).await.unwrap();
-    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
-    cluster.handed_over(&[]).await.unwrap();
-    assert!(!save(&newer).await.contains("of epoch 0"));
-    for server in 0..4 {
-        cluster.retire(server, 1, &newer).await.unwrap();
-    }
-    fine(&dir).await;
-    for (sealed, epoch) in
-        [(&mut early, 0), (&mut late, 0), (&mut second, 1), (&mut last, 2), (&mut seal(), 2)]
-    {
+    refresh(&mut cluster).await;
+    assert_eq!(resources(&cluster, 0), (after_one.0, String::new()));
+    assert_eq!(cluster.trust.view().members(), first.view().members());
+    assert!(cluster.metrics(0).await.unwrap().contains("\nfairpost_history_epochs_missing 0"));
+    assert_eq!(cluster.status(0).await.unwrap().epoch, 2);
+    assert!(!cluster.log(0).contains("still in use"), "{}", cluster.log(0));
+    assert!(
+        !fs::read_to_string(cluster.nodes[0].config.with_file_name("share.toml"))
+            .unwrap()
+            .contains("share = ")
+    );
+
+    // What owners and scripts know from the first day goes on working.
+    assert!(ctl(0, &retire).await.contains("nothing is left to do"));
+    copies_the_newest_share(&cluster).await;
+    assert!(ctl(0, &["config", "validate", "--config", &config]).await.contains("epochs/2"));
+    ctl(0, &["cert", "renew", "--config", &config]).await;
+    cluster.healthy().await.unwrap();
+    let status = run("fairpostctl", [&["status", "-o", "json"], &first_day[..]].concat(), b"").await.unwrap();
+    assert_eq!(serde_json::from_slice::<serde_json::Value>(&status.out).unwrap()["epoch"], 2);
+    cluster.stop(0).await.unwrap();
+    cluster.launch(0).unwrap();
+    for (sealed, epoch) in [(&mut early, 0), (&mut second, 1), (&mut late, 2), (&mut seal(), 2)] {
         assert_eq!(open(&client(), &people, sealed).await.unwrap(), mail());
         assert_eq!(prove(&client(), &people, sealed).await.unwrap().epoch, epoch);
     }
 
-    // Where an epoch has retired and no quorum's claims are to be had, what it has left open is given up.
+    // Without a quorum's claims, what a retired epoch has left open is given up.
     for server in 0..4 {
         cluster.stop(server).await.unwrap();
-        let data = Config::load(&lineage::newest(&cluster.nodes[server].config).unwrap()).unwrap().data;
+        let config = &cluster.nodes[server].config;
+        let data = Config::load(&lineage::newest(config).unwrap()).unwrap().data;
         (1..4).for_each(|member| drop(fs::remove_file(data.join(format!("claims-before-{member}")))));
+        ctl(0, &["node", "retire", "--config", &text(config), "--epoch", "1", "--force"]).await;
     }
     (0..4).for_each(|server| cluster.launch(server).unwrap());
     let refused = open(&client(), &people, &mut never).await.unwrap_err();
     let is_over = |why: &Rejection| why.reason == Reason::Other("EPOCH_OVER".into());
     assert!(matches!(refused.downcast_ref(), Some(Error::Rejected(why)) if is_over(why)), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_operator_loses_every_epoch() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let path = |name: &str| text(&cluster.path().join(name));
+    let (own, cleo, public) = (path("operator/operator.key"), path("cleo.key"), path("cleo.pub"));
+    let (trust, first, out) = (path("cluster.trust"), path("first.trust"), path("export"));
+    fs::write(&public, run("fairpostctl", ["operator", "new", "--out", &cleo], b"").await.unwrap().out)
+        .unwrap();
+    begun(&cluster.change(&["operator", "add", &public]).await.unwrap()).await;
+    fs::copy(&trust, &first).unwrap();
+    let removed = fairpost_ops::operator::read_key(Path::new(&cleo)).unwrap().verifying_key();
+    let removed = fairpost_proto::chain::key_id(&removed).to_string();
+    cluster.healthy().await.unwrap();
+    // With a member down epoch 1, which has this operator, keeps running.
+    cluster.kill(3).unwrap();
+    cluster.change(&["operator", "remove", &removed]).await.unwrap();
+
+    let operator = fairpost_ops::operator::Operator::open(Path::new(&cleo)).unwrap();
+    let channel = operator.channel(&cluster.trust.view().members()[0], Default::default()).unwrap();
+    for epoch in [1, 2] {
+        let channel = fairpost_node::members::for_epoch(channel.clone(), epoch);
+        let mut admin = fairpost_api::v1::admin_client::AdminClient::new(channel);
+        let denied = async || {
+            let refused = admin.get_node_status(fairpost_api::v1::GetNodeStatusRequest {}).await.err()?;
+            (refused.code() == tonic::Code::PermissionDenied).then_some(())
+        };
+        eventually("the refusal", denied).await.unwrap();
+    }
+    for (key, is_allowed) in [(&cleo, false), (&own, true)] {
+        let save = ["backup", "save", "--cluster", &first, "--operator", key, "--timeout", "20", &out];
+        let saved = run("fairpostctl", save, b"").await.unwrap();
+        assert_eq!(matches!(saved.code, Some(0 | 2)), is_allowed, "{saved:?}");
+    }
+    let drain = ["member", "drain", "n1", "--cluster", &first, "--operator", &cleo];
+    assert_ne!(run("fairpostctl", drain, b"").await.unwrap().code, Some(0));
 }

@@ -11,6 +11,7 @@
 
 mod mail;
 mod nodes;
+mod replacement;
 mod scene;
 mod story;
 

@@ -16,8 +16,8 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// How many servers.
-const COUNT: u16 = 4;
+/// How many servers there are at first.
+pub(super) const COUNT: u16 = 4;
 /// How far above a server's port `fairpostctl init` puts its port for metrics.
 const METRICS: u16 = 100;
 /// How long the servers may take to start.
@@ -37,22 +37,26 @@ struct Node {
 impl Nodes {
     /// Starts all servers of the cluster that was prepared in `folder`.
     pub(super) fn start(folder: &Path) -> anyhow::Result<Self> {
-        let program = beside("fairpostd")?;
         // All are in here before the first is waited for, so that none outlives an error.
         let mut nodes = Self(Vec::new());
         for number in 1..=COUNT {
-            let name = format!("n{number}");
-            let log = folder.join(format!("{name}.log"));
-            let config = folder.join(&name).join("fairpostd.toml");
-            let stderr = File::create(&log).with_context(|| log.display().to_string())?;
-            let mut command = Command::new(&program);
-            command.args(["run", "--config"]).arg(config);
-            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
-            without_settings(&mut command);
-            let process = command.spawn().with_context(|| program.display().to_string())?;
-            nodes.0.push(Node { name, process, log });
+            nodes.add(folder, &format!("n{number}"))?;
         }
         Ok(nodes)
+    }
+
+    /// Starts the server of this name in `folder`. Gives its process id.
+    pub(super) fn add(&mut self, folder: &Path, name: &str) -> anyhow::Result<u32> {
+        let (program, log) = (beside("fairpostd")?, folder.join(format!("{name}.log")));
+        let stderr = File::create(&log).with_context(|| log.display().to_string())?;
+        let mut command = Command::new(&program);
+        command.args(["run", "--config"]).arg(folder.join(name).join("fairpostd.toml"));
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
+        without_settings(&mut command);
+        let process = command.spawn().with_context(|| program.display().to_string())?;
+        let id = process.id();
+        self.0.push(Node { name: name.to_owned(), process, log });
+        Ok(id)
     }
 
     /// Waits until each of them says that it is ready.
@@ -158,10 +162,10 @@ pub(super) fn without_settings(command: &mut Command) {
 pub(super) fn free_base_port() -> anyhow::Result<u16> {
     for _ in 0..100 {
         let base = rand::thread_rng().gen_range(20_000..32_000);
-        let mut ports = (1..=COUNT).flat_map(|number| [base + number, base + METRICS + number]);
+        let mut ports = (1..=COUNT + 1).flat_map(|number| [base + number, base + METRICS + number]);
         if ports.all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
             return Ok(base);
         }
     }
-    bail!("found no {} free ports between 20000 and 32100", 2 * COUNT)
+    bail!("found no {} free ports between 20000 and 32100", 2 * (COUNT + 1))
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::nodes::{self, Nodes};
-use super::{mail, scene::Scene};
+use super::{mail, replacement, scene::Scene};
 
 /// How long after its deadline an exchange may expire here. Real clusters wait longer.
 const GRACE_MILLIS: u64 = 3000;
@@ -31,7 +31,8 @@ pub(super) async fn tell(folder: &Path) -> anyhow::Result<()> {
          mail if and only if Anna can prove that he accepted it. This is how it goes; every command below is one that \
          you can use yourself.",
     )?;
-    let (mut nodes, trust) = Box::pin(start(&scene)).await?;
+    let port = nodes::free_base_port()?;
+    let (mut nodes, trust) = Box::pin(start(&scene, port)).await?;
     Box::pin(introduce(&scene)).await?;
 
     scene.part("3. A mail that only Ben can open, and only by signing for it")?;
@@ -48,7 +49,7 @@ pub(super) async fn tell(folder: &Path) -> anyhow::Result<()> {
     scene.say("Anna can't make up a receipt. Here one bit of Ben's signature is another, and the proof is worth nothing:")?;
     Box::pin(first.forge()).await?;
 
-    Box::pin(kill_the_leader(&scene, &mut nodes)).await?;
+    let dead = Box::pin(kill_the_leader(&scene, &mut nodes)).await?;
     let second = Exchange { scene: &scene, protocol: "cmp1", name: "second" };
     Box::pin(second.seal("reminder", "3d")).await?;
     Box::pin(second.deliver()).await?;
@@ -57,6 +58,7 @@ pub(super) async fn tell(folder: &Path) -> anyhow::Result<()> {
     Box::pin(refuse(&scene)).await?;
     Box::pin(withdraw(&scene)).await?;
     Box::pin(expire(&scene, &trust)).await?;
+    Box::pin(replacement::tell(&scene, &mut nodes, &dead, port + nodes::COUNT + 1)).await?;
 
     drop(nodes);
     Box::pin(without_commands(&scene)).await?;
@@ -68,15 +70,15 @@ pub(super) async fn tell(folder: &Path) -> anyhow::Result<()> {
     )
 }
 
-async fn start(scene: &Scene) -> anyhow::Result<(Nodes, Trust)> {
+async fn start(scene: &Scene, port: u16) -> anyhow::Result<(Nodes, Trust)> {
     scene.part("1. Four servers, of which any one may fail or cheat")?;
     scene.say(
         "Each server makes keys of its own, and an operator approves who is to belong to the cluster. Here all of that is \
          done on one machine; in real life each server does its part at home, and no private key ever travels.",
     )?;
-    let port = nodes::free_base_port()?;
     let line = format!(
-        "fairpostctl init --dir cluster --nodes 4 --base-port {port} --grace-ms {GRACE_MILLIS} --shortest-lifetime-s 1"
+        "fairpostctl init --dir cluster --nodes 4 --base-port {port} --grace-ms {GRACE_MILLIS} \
+         --shortest-lifetime-s 1 --skew-ms 10000"
     );
     scene.run(0, &line).await?;
     scene.say("Each server is a process of its own. Until the cluster has a key, they wait.")?;
@@ -116,7 +118,7 @@ async fn introduce(scene: &Scene) -> anyhow::Result<()> {
 }
 
 /// What `fairpostctl status` exits with where the cluster works: fine, or with a warning, as of a disk that is almost full.
-const WORKS: &[i32] = &[0, 2];
+pub(super) const WORKS: &[i32] = &[0, 2];
 
 /// Who leads, once anybody does.
 async fn leader(scene: &Scene) -> anyhow::Result<String> {
@@ -133,7 +135,7 @@ async fn leader(scene: &Scene) -> anyhow::Result<String> {
     }
 }
 
-async fn kill_the_leader(scene: &Scene, nodes: &mut Nodes) -> anyhow::Result<()> {
+async fn kill_the_leader(scene: &Scene, nodes: &mut Nodes) -> anyhow::Result<String> {
     scene.part("5. The server that leads is killed, and it makes no difference")?;
     let leader = leader(scene).await?;
     scene.say("This is what operators see:")?;
@@ -144,7 +146,8 @@ async fn kill_the_leader(scene: &Scene, nodes: &mut Nodes) -> anyhow::Result<()>
         "{leader} led, and is dead: no goodbye, no handing over. The other three notice, choose a new leader and go on; \
          whoever asks the dead one gets no answer and asks the next. Meanwhile Anna seals a second mail, this time under \
          CMP1, the simpler of the two protocols: the servers' signature alone opens the mail for whoever holds it."
-    ))
+    ))?;
+    Ok(leader)
 }
 
 async fn refuse(scene: &Scene) -> anyhow::Result<()> {
@@ -196,7 +199,7 @@ async fn expire(scene: &Scene, trust: &Trust) -> anyhow::Result<()> {
 
 /// The mail gateway plays a story of its own, with a cluster of its own.
 async fn without_commands(scene: &Scene) -> anyhow::Result<()> {
-    scene.part("9. The same, from any mail program")?;
+    scene.part("10. The same, from any mail program")?;
     scene.say(
         "Most people will never type such commands. A mail provider can do it for them: Anna presses \"send\" in her mail \
          program, Ben clicks a link, and Anna finds the certificate in her inbox. `fairpost-gateway demo` lets you try it in a \

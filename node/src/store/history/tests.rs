@@ -1,0 +1,119 @@
+use fairpost_proto::evidence_log::Ballot;
+use fairpost_proto::ids::{Span, Verdict};
+use fairpost_proto::round::Leaf;
+
+use super::*;
+use crate::testing::{World, after};
+
+/// A log with one leaf in each entry, for the exchanges with these numbers, with so many votes, and with tokens or not.
+fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<LoggedEntry> {
+    let mut frontier = Frontier::new();
+    let logged = |(number, sequence): (&u8, u64)| {
+        let (exchange, time) = (world.exchange(*number), after(sequence));
+        let leaf = Leaf { exchange, ..world.leaf(0, Verdict::Released, time) };
+        frontier.push(leaf.hash());
+        let ballot =
+            |member: &usize| Ballot { vote: world.vote(*member, sequence, |_| ()), leaves: vec![0xff] };
+        let (log_size, log_root, votes) =
+            (frontier.size(), frontier.root(), voters.iter().map(ballot).collect());
+        let kept = KeptLeaf {
+            nro: Some(b"q7zk2vxw9jh4".to_vec()),
+            evidence: None,
+            dropped: None,
+            token: has_tokens.then(|| world.token(&exchange, Verdict::Released).to_bytes()),
+            acknowledgements: Vec::new(),
+        };
+        let entry = Entry { sequence, time, log_size, log_root, leaves: vec![leaf], votes };
+        LoggedEntry { entry, kept: vec![kept] }
+    };
+    numbers.iter().zip(1..).map(logged).collect()
+}
+
+fn open(directory: &tempfile::TempDir) -> History {
+    History::open(directory.path(), &Memory::new(8 << 20)).unwrap()
+}
+
+fn counts(history: &History) -> (u64, u64, u64) {
+    let state = history.state(0);
+    (state.verdicts, state.proofs, state.records)
+}
+
+#[test]
+fn merging_adds_tokens_and_votes() {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let history = open(&directory);
+    let put = |entries| assert!(history.put_entries(&world.view, Append::From("n1"), entries).unwrap());
+    put(log(&world, &[1, 2], &[0, 1], false));
+    assert_eq!(counts(&history), (0, 0, 0));
+    put(log(&world, &[1, 2, 3], &[0], true));
+    assert_eq!(counts(&history), (3, 0, 0));
+    put(log(&world, &[1, 2], &[1, 2], false));
+    drop(history);
+
+    let history = open(&directory);
+    assert_eq!((counts(&history), history.state(0).proved_until), ((3, 2, 0), 2));
+    let find = |number| history.find(&world.trust(), &world.exchange(number)).unwrap();
+    assert_eq!(
+        [1, 3, 4].map(|number| find(number).map(|it| it.certificate.is_some())),
+        [Some(true), Some(false), None]
+    );
+}
+
+#[test]
+fn a_diverging_log_loses_no_verdict() {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let history = open(&directory);
+    let put = |numbers: &[u8]| {
+        history.put_entries(&world.view, Append::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap()
+    };
+    assert!(put(&[1, 2]));
+    assert!(!put(&[1, 3, 4]));
+    assert_eq!(counts(&history), (4, 4, 2));
+    history.dissolve_log(&world.view).unwrap();
+    assert_eq!(counts(&history), (4, 4, 4));
+    assert!(put(&[1, 3, 4]));
+    assert_eq!(counts(&history), (4, 4, 1));
+    for number in 1..=4 {
+        assert!(
+            history.find(&world.trust(), &world.exchange(number)).unwrap().unwrap().certificate.is_some()
+        );
+    }
+}
+
+#[test]
+fn a_frontier_is_known_after_every_entry() {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (history, entries) = (open(&directory), log(&world, &[1; 300], &[], false));
+    for part in entries.chunks(70) {
+        assert!(history.put_entries(&world.view, Append::From("n1"), part.to_vec()).unwrap());
+    }
+    for sequence in [1, 255, 256, 257, 300] {
+        let root = history.frontier(0, sequence).unwrap().unwrap().root();
+        assert_eq!(root, entries[sequence as usize - 1].entry.log_root);
+    }
+    assert!(history.frontier(0, 301).unwrap().is_none());
+}
+
+#[test]
+fn retention_removes_statements_from_the_files() {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let history = open(&directory);
+    for numbers in [&[1, 2][..], &[1, 3]] {
+        history.put_entries(&world.view, Append::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap();
+    }
+    let is_in_a_file = || {
+        let files = std::fs::read_dir(History::path(directory.path())).unwrap().flatten();
+        let mut contents = files.filter_map(|file| std::fs::read(file.path()).ok());
+        contents.any(|bytes| String::from_utf8_lossy(&bytes).contains("q7zk2vxw9jh4"))
+    };
+    let drop_at = |seconds| {
+        let dropped =
+            std::iter::from_fn(|| history.drop_due(0, Span::from_seconds(100), after(seconds)).unwrap());
+        let dropped: u64 = dropped.sum();
+        history.erase_dropped(0).unwrap();
+        (dropped, is_in_a_file())
+    };
+    assert_eq!([100, 101, 102].map(drop_at), [(0, true), (1, true), (2, false)]);
+    let record = history.find(&world.trust(), &world.exchange(3)).unwrap().unwrap();
+    assert_eq!((record.nro, record.dropped, counts(&history)), (None, Some(after(102)), (3, 3, 1)));
+}

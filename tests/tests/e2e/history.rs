@@ -1,0 +1,185 @@
+//! The history of past epochs where it is lost, damaged, or offered by a Byzantine member.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost::client::{Client, Error, Options};
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
+use fairpost_api::v1::history_client::HistoryClient;
+use fairpost_api::v1::history_server::{History, HistoryServer};
+use fairpost_api::v1::{
+    ExportEvidenceResponse, ExportLogRequest, GetHoldingsRequest, Holdings, ListVerdictRecordsRequest,
+    ListVerdictRecordsResponse,
+};
+use fairpost_node::config::Config;
+use fairpost_node::keys::read_private;
+use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, member_channel, open, prove};
+use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
+use tonic::transport::{Channel, Server};
+use tonic::{Request, Response, Status};
+
+use crate::epochs::approved;
+use crate::loss::ctl;
+
+const HOUR: Span = Span::from_seconds(3600);
+
+/// A cluster with a mail that has its proof.
+async fn with_a_mail() -> (Cluster, People, SealedMail) {
+    let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let (people, client) = (People::new(&cluster).unwrap(), cluster.client(0).unwrap());
+    let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+    open(&client, &people, &mut sealed).await.unwrap();
+    for node in 0..4 {
+        fairpost_tests::has_proofs(&cluster, node, 1).await.unwrap();
+    }
+    (cluster, people, sealed)
+}
+
+/// The same, once the mail's epoch has retired everywhere.
+async fn with_a_past_epoch() -> (Cluster, People, SealedMail) {
+    let (mut cluster, people, sealed) = with_a_mail().await;
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
+    (cluster, people, sealed)
+}
+
+/// This node proves the mail while all others are off.
+async fn proves_alone(cluster: &mut Cluster, node: usize, people: &People, sealed: &mut SealedMail) {
+    for other in (0..cluster.nodes.len()).filter(|other| *other != node) {
+        if cluster.process_id(other).is_some() {
+            cluster.kill(other).unwrap();
+        }
+    }
+    assert_eq!(prove(&cluster.client(0).unwrap(), people, sealed).await.unwrap().verdict, Verdict::Released);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_history_is_reported_and_restored() {
+    let (mut cluster, people, mut sealed) = with_a_past_epoch().await;
+    let dir = cluster.path().display().to_string();
+    let (backup, change) = (format!("{dir}/backup"), format!("{dir}/cluster.change"));
+    ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).await;
+    for node in 0..4 {
+        cluster.stop(node).await.unwrap();
+        fs::remove_dir_all(cluster.data(node).join("history")).unwrap();
+    }
+    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    let is_reported = async || {
+        let status = cluster.ctl("status").await.ok()?;
+        let says_so = String::from_utf8_lossy(&status.out).contains("no member holds epoch 0");
+        (says_so && status.code == Some(2)).then_some(())
+    };
+    eventually("the alarm", is_reported).await.unwrap();
+    let hasty = Options { deadline: Duration::from_secs(3), ..Options::default() };
+    let refused = open(&Client::new(cluster.trust.clone(), hasty).unwrap(), &people, &mut sealed).await;
+    let refused = refused.unwrap_err();
+    assert!(!matches!(refused.downcast_ref(), Some(Error::Rejected(_))), "{refused}");
+
+    // A member that does not answer may have the last copy.
+    cluster.kill(3).unwrap();
+    let card = cluster.recruit("n5").await.unwrap().display().to_string();
+    approved(&cluster, &["member", "replace", "n4", "--with", &card]).await;
+    let apply = ["change", "apply", "--dir", &dir, &change];
+    for flags in [&["--dry-run"][..], &["--timeout", "1"]] {
+        let waits = ctl(75, &[&apply[..], flags].concat()).await;
+        assert!(waits.contains("0 of the members that stay hold epoch 0"), "{waits}");
+    }
+    ctl(0, &[&apply[..], &["--force"]].concat()).await;
+    cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
+    cluster.handed_over(&["n4"]).await.unwrap();
+    ctl(0, &["alarm", "acknowledge", "--dir", &dir, "--timeout", "20", "--alarm", "history-lost"]).await;
+    cluster.healthy().await.unwrap();
+
+    cluster.stop(0).await.unwrap();
+    ctl(0, &["backup", "restore", "--config", &cluster.nodes[0].config.display().to_string(), &backup]).await;
+    cluster.launch(0).unwrap();
+    cluster.replicated().await.unwrap();
+    proves_alone(&mut cluster, 4, &people, &mut sealed).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_old_epoch_stops_nothing() {
+    let (mut cluster, people, mut sealed) = with_a_mail().await;
+    // While a member is down, the epoch before keeps its databases.
+    cluster.kill(3).unwrap();
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    cluster.handed_over(&["n4"]).await.unwrap();
+    cluster.stop(0).await.unwrap();
+    for database in ["witness", "history"] {
+        fs::create_dir_all(cluster.data(0).join(database)).unwrap();
+        fs::write(cluster.data(0).join(database).join("CURRENT"), "damaged").unwrap();
+    }
+    cluster.launch(0).unwrap();
+    cluster.ready(0).await.unwrap();
+    let mut new = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut new).await.unwrap(), mail());
+    let has_fetched = async || cluster.log(0).contains("the epoch is fetched").then_some(());
+    eventually("the history from the others", has_fetched).await.unwrap();
+    proves_alone(&mut cluster, 0, &people, &mut sealed).await;
+}
+
+/// Offers more than an honest member has, and sends its log with another recipient's address.
+struct ByzantineSource(HistoryClient<Channel>);
+
+#[tonic::async_trait]
+impl History for ByzantineSource {
+    type ExportLogStream = BoxStream<'static, Result<ExportEvidenceResponse, Status>>;
+
+    async fn get_holdings(&self, _: Request<GetHoldingsRequest>) -> Result<Response<Holdings>, Status> {
+        let mut holdings = self.0.clone().get_holdings(GetHoldingsRequest {}).await?.into_inner();
+        holdings.epochs.iter_mut().for_each(|holding| holding.verdicts += 100);
+        Ok(Response::new(holdings))
+    }
+
+    async fn export_log(
+        &self,
+        asked: Request<ExportLogRequest>,
+    ) -> Result<Response<Self::ExportLogStream>, Status> {
+        let log = self.0.clone().export_log(asked.into_inner()).await?.into_inner();
+        let forged = log.map_ok(|mut piece| {
+            let address = b"recipient@example.org";
+            if let Some(place) = piece.records.windows(address.len()).position(|bytes| bytes == address) {
+                piece.records[place] ^= 1;
+            }
+            piece
+        });
+        Ok(Response::new(forged.boxed()))
+    }
+
+    async fn list_verdict_records(
+        &self,
+        _: Request<ListVerdictRecordsRequest>,
+    ) -> Result<Response<ListVerdictRecordsResponse>, Status> {
+        Ok(Response::new(ListVerdictRecordsResponse::default()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_byzantine_source_cannot_spoil_history() {
+    let (mut cluster, people, mut sealed) = with_a_past_epoch().await;
+    cluster.stop(3).await.unwrap();
+    let config = Config::load(&cluster.nodes[3].config).unwrap();
+    let identity = fairpost_ops::operator::read_key(&config.identity).unwrap();
+    let source = ByzantineSource(HistoryClient::new(member_channel(&cluster, &identity, 1).unwrap()));
+    let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
+    let (listener, tls) = (tokio::net::TcpListener::bind(config.listen).await, server_config(&credentials));
+    let incoming =
+        Incoming::new(listener.unwrap(), Arc::new(tls.unwrap().into()), IncomingOptions::default());
+    let serving = tokio::spawn(Server::builder().serve_with_incoming(HistoryServer::new(source), incoming));
+
+    cluster.stop(0).await.unwrap();
+    fs::remove_dir_all(cluster.data(0).join("history")).unwrap();
+    cluster.launch(0).unwrap();
+    let has_tried_both = async || {
+        let log = cluster.log(0);
+        (log.contains("was not fetched from n4") && log.contains("the epoch is fetched")).then_some(())
+    };
+    eventually("a fetch from each kind of member", has_tried_both).await.unwrap();
+    serving.abort();
+    proves_alone(&mut cluster, 0, &people, &mut sealed).await;
+}
