@@ -51,7 +51,8 @@ pub enum Error {
     },
     /// Others than its owner may read or write it.
     #[error(
-        "{path} has mode {mode:04o}, and it holds a secret: run chmod 600 {path}, or name its group in FAIRPOST_SECRETS_GROUP"
+        "{path} has mode {mode:04o}, and it holds a secret: run chmod 600 {path}, or name its group in \
+         FAIRPOST_SECRETS_GROUP"
     )]
     Mode {
         /// The file.

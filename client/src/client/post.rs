@@ -2,8 +2,9 @@
 //!
 //! # Specification
 //!
-//! All members of the newest view are asked at once to confirm that they were shown the sender's statement. Those that fail are asked again, until a quorum has confirmed it
-//! or time is over. That takes no leader, and nodes that don't reach each other can do it.
+//! All members of the newest view are asked at once to confirm that they were shown the sender's statement. Those that
+//! fail are asked again, until a quorum has confirmed it or time is over. That takes no leader, and nodes that don't
+//! reach each other can do it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -26,8 +26,8 @@ pub enum Reason {
     OtherCluster,
     /// By the cluster's clock the mail was sealed in the future. Wait, or have the sender set its clock and seal anew.
     CreatedLater,
-    /// A certificate does not hold: expired, revoked, not yet valid, too short for the exchange, or by another authority. The one whose it
-    /// is needs a new one.
+    /// A certificate does not hold: expired, revoked, not yet valid, too short for the exchange, or by another
+    /// authority. The one whose it is needs a new one.
     Certificate,
     /// Something is not in the form that the protocol prescribes, or a signature does not hold. The mail was damaged on its
     /// way, or one side is of another version.
@@ -132,11 +132,11 @@ impl Reason {
                                       was over. Only a proof that was fetched before can show it"
                 .to_owned(),
             Self::Other(name) => match name.as_str() {
-                "EPOCH_OVER" => "it has no verdict on this mail and can't reach one any more: the servers that were to decide \
-                                 it are gone. The sender must seal the mail anew. If the mail had a verdict, ask the \
-                                 cluster's operators to restore it from a backup"
+                "EPOCH_OVER" => "it has no verdict on this mail and can't reach one any more: the servers that \
+                                 were to decide it are gone. The sender must seal the mail anew. If the mail had a \
+                                 verdict, ask the cluster's operators to restore it from a backup"
                     .to_owned(),
-                "DISK_FULL" => "the servers' disks are full, so they accept no new exchanges. Ask again later".to_owned(),
+                "DISK_FULL" => "the server's disk is full, so it accepts no new mails. Ask again later".to_owned(),
                 _ => format!("its reason is {name:?}, which this version does not know. Update this program"),
             },
         }

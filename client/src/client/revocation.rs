@@ -60,8 +60,8 @@ impl Client {
                 format!("the certificate of {} {revoked}. Ask your CA for a new one", identity.address())
             }
             (_, Ok(Some(revoked))) => format!(
-                "the certificate of the sender, {}, {revoked}, so this mail can only expire. The sender must seal it anew \
-                 with a new certificate",
+                "the certificate of the sender, {}, {revoked}, so this mail can only expire. The sender \
+                 must seal it anew with a new certificate",
                 mail.terms().sender.address
             ),
             _ => return rejection,

@@ -126,7 +126,8 @@ async fn every_command_works_with_the_first_trust() {
         "proof --identity sender.id --output proof sealed.eml",
     ];
     for (number, line) in lines.into_iter().enumerate() {
-        // Each starts without a cache. Commands that also work offline wait only briefly, which a busy machine may miss.
+        // Each starts without a cache. Commands that also work offline wait only briefly, which a busy machine may
+        // miss.
         let state = format!("state-{number}");
         let mut output = run(line, &state).await;
         for _ in 0..10 {

@@ -71,7 +71,8 @@ impl Passphrase {
         age::encrypt(&recipient, secret).map_err(|error| Error::Damaged(error.to_string()))
     }
 
-    /// A UTF-8 byte order mark makes no difference. It is not simply stripped, since released versions encrypted with it.
+    /// A UTF-8 byte order mark makes no difference. It is not simply stripped, since released versions encrypted with
+    /// it.
     pub(crate) fn decrypt(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
         match self.decrypt_exactly(encrypted) {
             Err(Error::Wrong) => {

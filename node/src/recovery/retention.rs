@@ -16,9 +16,9 @@
 //! witness store has of them is kept until the ledger's time is the deadline and the retention. It looks for such at the start and once
 //! a day (`what_never_got_a_verdict_is_dropped_too`), a few at a time (`what_never_got_a_verdict_is_dropped_however_much_there_is`).
 //!
-//! What was dropped is erased from the files of both databases, with the X.509 certificates that no record uses any more.
-//! That rewrites all records, so it is done at most once in a thirtieth of the retention, also across restarts, and only
-//! if something was dropped (`no_file_has_an_address_after_the_retention`).
+//! What was dropped is erased from the files of both databases, with the X.509 certificates that no record uses any
+//! more. That rewrites all records, so it is done at most once in a thirtieth of the retention, also across restarts,
+//! and only if something was dropped (`no_file_has_an_address_after_the_retention`).
 
 use std::time::Duration;
 

@@ -273,8 +273,8 @@ impl Database {
         Ok(())
     }
 
-    /// [`Self::erase_old_versions`] for a whole column whose keys begin with a hash. It works in slices, so that dropping
-    /// the future leaves only seconds of work behind.
+    /// [`Self::erase_old_versions`] for a whole column whose keys begin with a hash. It works in slices, so that
+    /// dropping the future leaves only seconds of work behind.
     ///
     /// # Errors
     ///

@@ -439,8 +439,9 @@ impl Ledger {
         self.0.advanced.fetch_max(now.millis(), Ordering::SeqCst);
     }
 
-    /// Drops the signed bytes of exchanges whose verdict is older than `retention`, by [`Self::retention_time`]; looks at so
-    /// many exchanges, and a block more. Does nothing while a snapshot is read: it promises what was there when it began.
+    /// Drops the signed bytes of exchanges whose verdict is older than `retention`, by [`Self::retention_time`]; looks
+    /// at so many exchanges, and a block more. Does nothing while a snapshot is read: it promises what was there when
+    /// it began.
     pub async fn drop_due(&self, retention: Span, most: usize) -> Result<Step, Error> {
         if self.check_room(Takes::NothingNew).is_err() {
             return Ok(Step { dropped: 0, more: false });

@@ -225,7 +225,8 @@ async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience:
     };
     let found = format!("it listens on {listen}, and is not reached at {advertised}: {problem}");
     let advice = format!(
-        "check DNS, firewall and port forwarding; listen = \"[::]:{}\" serves IPv4 and IPv6. Behind NAT, try it from another machine",
+        "check DNS, firewall and port forwarding; listen = \"[::]:{}\" serves IPv4 and IPv6. Behind NAT, \
+         try it from another machine",
         listen.port()
     );
     Check::bad(Level::Warning, what, name, found, advice)

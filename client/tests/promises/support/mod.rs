@@ -94,7 +94,8 @@ impl World {
         Self::make(host, None)
     }
 
-    /// The next epoch, with other servers, another CA and other people. These nodes give its trust, and else go on as before.
+    /// The next epoch, with other servers, another CA and other people. These nodes give its trust, and else go on as
+    /// before.
     pub fn successor(self: &Arc<Self>) -> Arc<Self> {
         let next = Self::make("127.0.0.1", Some(Arc::clone(self)));
         self.tell(&next.trust);
