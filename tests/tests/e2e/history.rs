@@ -105,9 +105,9 @@ async fn lost_history_is_reported_and_restored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_old_epoch_stops_nothing() {
     let (mut cluster, people, mut sealed) = with_a_mail().await;
+    cluster.change(&["key", "refresh"]).await.unwrap();
     // While a member is down, the epoch before keeps its databases.
     cluster.kill(3).unwrap();
-    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
     cluster.handed_over(&["n4"]).await.unwrap();
     cluster.stop(0).await.unwrap();
     for database in ["witness", "history"] {

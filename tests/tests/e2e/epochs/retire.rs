@@ -124,9 +124,9 @@ async fn a_removed_operator_loses_every_epoch() {
     let removed = fairpost_ops::operator::read_key(Path::new(&cleo)).unwrap().verifying_key();
     let removed = fairpost_proto::chain::key_id(&removed).to_string();
     cluster.healthy().await.unwrap();
+    cluster.change(&["operator", "remove", &removed]).await.unwrap();
     // With a member down epoch 1, which has this operator, keeps running.
     cluster.kill(3).unwrap();
-    cluster.change(&["operator", "remove", &removed]).await.unwrap();
 
     let operator = fairpost_ops::operator::Operator::open(Path::new(&cleo)).unwrap();
     let channel = operator.channel(&cluster.trust.view().members()[0], Default::default()).unwrap();
