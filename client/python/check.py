@@ -260,6 +260,7 @@ RULES = {
     "revocation.json": ("revocation", "approved-revocation"),
     "upgrade.json": ("upgrade", "approved-upgrade"),
     "trust.json": ("trust", "trust"),
+    "verdict_record.json": ("record", "verdict-record"),
 }
 
 
@@ -276,6 +277,8 @@ def described(folder: Path):
     for vector in valid("evidence_log.json"):
         # The rule is for a byte string that holds the file.
         yield vector["name"], "evidence-log", cbor.encode(vector.data("log"))
+    for vector in valid("verdict_file.json"):
+        yield vector["name"], "verdict-file", cbor.encode(vector.data("file"))
     for vector in valid("transcript.json"):
         for message in cbor.decode(vector.data("transcript"))[2]:
             typ = cbor.decode(cbor.decode(message).value[0])[cose.TYP]

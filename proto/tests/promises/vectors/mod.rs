@@ -30,6 +30,7 @@ mod transcript;
 mod transfer;
 mod trust;
 mod upgrade;
+mod verdict_record;
 
 pub(crate) use ceremony::ceremony;
 pub(crate) use change::{approved_change, change};

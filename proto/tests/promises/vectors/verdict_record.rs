@@ -1,0 +1,90 @@
+//! Verdict records, and a backup's file of them.
+
+use fairpost_proto::cbor::Writer;
+use fairpost_proto::evidence_log::{Record, VerdictRecord, frame};
+use fairpost_proto::ids::{Digest, Verdict};
+use serde_json::json;
+
+use super::{Made, bytes as field, show};
+use crate::logbook::{Logbook, due, line};
+use crate::world::{now, world};
+
+fn record(number: u8, verdict: Verdict) -> VerdictRecord {
+    let mut book = Logbook::new();
+    book.entry(now(), vec![line(number, verdict, now())]);
+    let [_, Record::Entry(entry), Record::Kept(kept)] = &book.records[..] else { unreachable!() };
+    VerdictRecord {
+        epoch: 0,
+        leaf: entry.leaves[0],
+        nro: kept.nro.clone(),
+        evidence: kept.evidence.clone(),
+        dropped: None,
+        certificate: Some(entry.certificate(0, 3).unwrap().to_bytes()),
+        token: kept.token.unwrap().to_bytes(),
+    }
+}
+
+#[test]
+fn verdict_records() {
+    let (mut made, view) = (Made::default(), &world().genesis);
+    let (whole, other) = (record(1, Verdict::Released), record(2, Verdict::Refused));
+    let retention_end = due().plus(view.parameters().retention);
+    let fields = |record: &VerdictRecord| json!({ "record": hex::encode(record.to_bytes()), "now": retention_end.millis() });
+    let with = |change: &dyn Fn(&mut VerdictRecord)| {
+        let mut record = whole.clone();
+        change(&mut record);
+        fields(&record)
+    };
+    let dropped = |when| with(&|it| (it.nro, it.evidence, it.dropped) = (None, None, when));
+    made.valid("whole", "A released mail with its proof.", fields(&whole));
+    made.valid("token-only", "A verdict without a quorum certificate.", with(&|it| it.certificate = None));
+    made.valid("dropped", "After the retention period.", dropped(Some(retention_end)));
+    made.invalid("early", "Dropped within the retention period.", "must be kept until", dropped(Some(now())));
+    made.invalid("statements", "Neither statements nor a time.", "statements are missing", dropped(None));
+    made.invalid("epoch", "Of another epoch.", "found epoch 1", with(&|it| it.epoch = 1));
+    made.invalid("evidence", "The receipt is missing.", "other evidence", with(&|it| it.evidence = None));
+    let certificate = with(&|it| it.certificate.clone_from(&other.certificate));
+    made.invalid("certificate", "The quorum certificate of another leaf.", "for another leaf", certificate);
+    made.invalid("token", "The token of another exchange.", "token", with(&|it| it.token = other.token));
+    made.keep("verdict_record.json", |vector| {
+        let record = VerdictRecord::parse(&field(vector, "record")).map_err(show)?;
+        let (message, token) = record.verify_except_token(view, super::time(vector, "now"))?;
+        view.public_key().verify(&message, &token).map_err(show)
+    });
+}
+
+/// The reader of these files is in `fairpost-ops`, whose tests judge the vectors.
+#[test]
+fn verdict_files() {
+    let file = |flag: u64, records: &[VerdictRecord], count: u64| {
+        let mut header = Writer::new();
+        header.map(4).uint(0).text("fairpost/verdict-file/v1").uint(1).bytes(world().cluster().as_bytes());
+        let mut bytes = frame(&header.uint(2).uint(0).uint(3).uint(flag).finish());
+        bytes.extend(records.iter().flat_map(|record| frame(&record.to_bytes())));
+        let end = Writer::new().array(2).uint(count).bytes(Digest::of(&bytes).as_bytes()).finish();
+        [bytes, frame(&end)].concat()
+    };
+    let mut records = [record(1, Verdict::Released), record(2, Verdict::Refused)];
+    records.sort_by_key(|record| (record.leaf.time, record.leaf.exchange));
+    let (mut made, whole) = (Made::default(), file(1, &records, 2));
+    let fields = |file: &[u8]| json!({ "file": hex::encode(file) });
+    made.valid("whole", "Two records that stand in for the epoch's log.", fields(&whole));
+    made.valid("empty", "No record, beside a log.", fields(&file(0, &[], 0)));
+    made.invalid("flag", "Key 3 is neither 0 nor 1.", "0 or 1", fields(&file(2, &[], 0)));
+    made.invalid("count", "The end has another count.", "its end does not match", fields(&file(1, &[], 1)));
+    let mut changed = file(1, &[], 0);
+    *changed.last_mut().unwrap() ^= 1;
+    made.invalid("digest", "The end has another digest.", "its end does not match", fields(&changed));
+    changed.pop();
+    made.invalid("cut", "The last byte is missing.", "truncated", fields(&changed));
+    let trailing = [file(1, &[], 0), vec![0]].concat();
+    made.invalid("trailing", "A byte follows the end.", "follows the end", fields(&trailing));
+    let [first, second] = records;
+    let swapped = file(1, &[second.clone(), first.clone()], 2);
+    made.invalid("order", "The records are not ascending.", "out of order", fields(&swapped));
+    let forged = file(1, &[VerdictRecord { token: second.token, ..first }], 1);
+    made.invalid("token", "The token of another exchange.", "not the cluster's", fields(&forged));
+    made.keep("verdict_file.json", |vector| {
+        vector["error"].as_str().map_or(Ok(()), |error| Err(error.into()))
+    });
+}
