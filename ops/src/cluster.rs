@@ -8,6 +8,7 @@ use fairpost_api::tls::{self, ChannelOptions, Pin};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::cluster_client::ClusterClient;
+use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::{GetNodeRequest, GetTrustRequest};
 use fairpost_proto::trust::{self, Trust};
 use fairpost_proto::view::{Member, View};
@@ -92,13 +93,21 @@ impl Cluster {
 
     /// The auditors' service of a member. A stream may last as long as it likes; other calls are bounded by the caller.
     pub(crate) fn audit(&self, member: &Member) -> Result<AuditClient<Channel>, String> {
+        Ok(AuditClient::new(self.untimed(member)?).max_decoding_message_size(RECORDS))
+    }
+
+    /// The same for a member's history.
+    pub(crate) fn history(&self, member: &Member) -> Result<HistoryClient<Channel>, String> {
+        Ok(HistoryClient::new(self.untimed(member)?).max_decoding_message_size(RECORDS))
+    }
+
+    fn untimed(&self, member: &Member) -> Result<Channel, String> {
         let options = ChannelOptions {
             connect_timeout: self.patience,
             request_timeout: None,
             ..ChannelOptions::default()
         };
-        let channel = self.operator.channel(member, options).map_err(|error| error.to_string())?;
-        Ok(AuditClient::new(channel).max_decoding_message_size(RECORDS))
+        self.operator.channel(member, options).map_err(|error| error.to_string())
     }
 
     /// How long nothing may come of a stream that was begun: a piece is read while the one before it is written.

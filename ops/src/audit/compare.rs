@@ -1,18 +1,12 @@
 //! Comparing logs: where they part, and who signed what no honest member signs.
 
-use std::collections::{HashMap, HashSet};
-use std::fs::File;
-use std::io::BufReader;
 use std::sync::Arc;
 
-use fairpost_proto::evidence_log::{Reader, Record};
-use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Verdict};
-use fairpost_proto::misconduct::{self, Act, Conviction, Culprit, Misconduct, Signature};
+use fairpost_proto::ids::{Digest, KeyId};
+use fairpost_proto::misconduct::{self, Act, Conviction, Culprit, Misconduct};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verify::check_token;
 use serde::Serialize;
 
-use super::Source;
 use super::log::Step;
 use super::votes::{Votes, holds};
 
@@ -118,14 +112,12 @@ pub(super) struct Comparison<'t> {
     /// What logs go on from that begin later than others, until one of those comes there.
     later: Vec<(String, Step)>,
     votes: Votes<'t>,
-    /// Exchanges with a token.
-    decided: HashMap<ExchangeId, Verdict>,
-    /// Exchanges with tokens for two verdicts, as some log says.
-    twice: HashSet<ExchangeId>,
+    /// Of the epoch.
+    quorum: usize,
 }
 
 impl<'t> Comparison<'t> {
-    pub(super) fn new(trust: &'t Trust) -> Self {
+    pub(super) fn new(trust: &'t Trust, epoch: u32) -> Self {
         Self {
             trust,
             groups: 1,
@@ -137,8 +129,7 @@ impl<'t> Comparison<'t> {
             },
             later: Vec::new(),
             votes: Votes::new(trust),
-            decided: HashMap::new(),
-            twice: HashSet::new(),
+            quorum: trust.view_of(epoch).unwrap_or(trust.view()).quorum().q(),
         }
     }
 
@@ -187,7 +178,6 @@ impl<'t> Comparison<'t> {
         for group in &groups {
             let acts = self.votes.take(group, self.groups > 1);
             acts.into_iter().for_each(|act| self.convict(act));
-            group.iter().for_each(|(_, step)| self.tokens(step));
         }
     }
 
@@ -203,7 +193,6 @@ impl<'t> Comparison<'t> {
             let place = place.unwrap_or(one.entry.leaves.len().min(other.entry.leaves.len()));
             index = Some(one.entry.first().saturating_add(place as u64));
         }
-        let q = self.trust.view().quorum().q();
         let groups = groups.iter().filter_map(|group| {
             let entry = &group.first()?.1.entry;
             let mut signers: Vec<KeyId> = group
@@ -223,18 +212,10 @@ impl<'t> Comparison<'t> {
                 size: entry.log_size,
                 root: entry.log_root.to_string(),
                 signed_by: signers.len(),
-                quorum: signers.len() >= q,
+                quorum: signers.len() >= self.quorum,
             })
         });
         Parting { sequence, index, groups: groups.collect() }
-    }
-
-    fn tokens(&mut self, step: &Step) {
-        for (leaf, token) in step.entry.leaves.iter().zip(&step.tokens) {
-            if token.is_some() && *self.decided.entry(leaf.exchange).or_insert(leaf.verdict) != leaf.verdict {
-                self.twice.insert(leaf.exchange);
-            }
-        }
     }
 
     fn convict(&mut self, act: Act) {
@@ -242,49 +223,6 @@ impl<'t> Comparison<'t> {
         if let Some(convicted) = Convicted::of(self.trust, &proof, "the logs") {
             add(&mut self.compared.convicted, convicted);
         }
-    }
-
-    /// Looks in the files for an exchange that has two tokens.
-    pub(super) fn decided_twice(&mut self, sources: &[Source]) {
-        if self.twice.is_empty() {
-            return;
-        }
-        let mut found = HashMap::new();
-        let mut files = sources.iter().filter_map(|source| File::open(&source.path).ok());
-        if let Some(both) = files.find_map(|file| self.find_tokens(file, &mut found)) {
-            self.convict(Act::Tokens(Box::new(both)));
-        }
-    }
-
-    /// Looks in a log for the cluster's tokens for these exchanges, until there are two for one. What is no token of the cluster's says nothing:
-    /// whoever made the log may have put it there.
-    fn find_tokens(&self, file: File, found: &mut HashMap<ExchangeId, Signature>) -> Option<[Signature; 2]> {
-        let (cluster, key) = (self.trust.cluster(), self.trust.public_key());
-        let mut reader = Reader::new(BufReader::new(file));
-        let mut leaves = Vec::new().into_iter();
-        while let Ok(Some(record)) = reader.next() {
-            match record {
-                Record::Entry(entry) => leaves = entry.leaves.into_iter(),
-                Record::Kept(kept) => {
-                    let Some((leaf, token)) = leaves.next().zip(kept.token) else { continue };
-                    let (exchange, verdict) = (leaf.exchange, leaf.verdict);
-                    let held = found.get(&exchange).copied();
-                    if !self.twice.contains(&exchange)
-                        || held.is_some_and(|held| held.verdict == verdict)
-                        || check_token(&key, cluster, verdict, exchange, &token).is_err()
-                    {
-                        continue;
-                    }
-                    let signature = Signature { exchange, verdict, token };
-                    if let Some(held) = held {
-                        return Some([held, signature]);
-                    }
-                    found.insert(exchange, signature);
-                }
-                Record::Header(_) | Record::End(_) => {}
-            }
-        }
-        None
     }
 
     pub(super) fn finish(mut self) -> Compared {

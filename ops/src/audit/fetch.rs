@@ -1,4 +1,4 @@
-//! Fetching the logs of all nodes.
+//! Fetching all members' copies of every epoch.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,17 +8,21 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use fairpost::interrupt;
+use fairpost_api::v1::Holding;
 use fairpost_node::host::usage;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
+use fairpost_proto::view::Member;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::Source;
 use super::report::Missing;
+use super::{Source, origin};
+use crate::backup::records;
 use crate::cluster::Cluster;
-use crate::evidence::{Error, Options, Progress, export};
+use crate::evidence::{Error, Holders, Options, Progress, export_from, is_archived, keep_trust};
 use crate::operator;
 
 /// How many names for a temporary folder are tried.
@@ -97,27 +101,140 @@ impl Drop for Folder {
     }
 }
 
-/// The logs of all members, as far as they could be had.
+/// All copies of one epoch, as far as they could be had.
 #[derive(Debug, Default)]
 pub struct Fetched {
+    /// The epoch.
+    pub epoch: u32,
     /// Those that are in the folder now.
     pub sources: Vec<Source>,
     /// Those of them that were there before this audit began, by node, and since when.
     pub kept: Vec<(String, Timestamp)>,
     /// Those that could not be had.
     pub missing: Vec<Missing>,
+    /// Current members that say that they have no copy.
+    pub not_held_by: Vec<String>,
+    /// What the members say of it, if it has ended.
+    pub(super) past: Option<Past>,
 }
 
-/// Fetches the logs of all members into this folder, all at once. A log that is there already is taken as it is.
+#[derive(Debug)]
+pub(super) struct Past {
+    pub(super) final_size: Option<u64>,
+    /// Whether all copies are of a backup that ends before the epoch did.
+    pub(super) is_partial: bool,
+}
+
+/// One server's copy of an epoch.
+#[derive(Clone, Copy)]
+struct Replica<'a> {
+    member: &'a Member,
+    /// What its history store has; none if the epoch runs there.
+    holding: Option<&'a Holding>,
+    replaces_log: bool,
+}
+
+impl<'a> Replica<'a> {
+    const fn running(member: &'a Member) -> Self {
+        Self { member, holding: None, replaces_log: false }
+    }
+}
+
+/// Fetches this epoch, or else all, into the folder. Returns the newest first.
+///
+/// # Errors
+///
+/// If it was interrupted, the disk is full, or there is no such epoch.
+pub async fn fetch(
+    cluster: &Cluster,
+    folder: &Path,
+    epoch: Option<u32>,
+    progress: Progress<'_>,
+) -> Result<Vec<Fetched>, Error> {
+    let newest = cluster.view().epoch();
+    if let Some(epoch) = epoch.filter(|epoch| *epoch > newest) {
+        return Err(Error::NoEpoch { epoch });
+    }
+    let failed =
+        |source| Error::File { path: folder.to_owned(), source, advice: "choose another directory".into() };
+    keep_trust(&cluster.trust, folder).map_err(failed)?;
+    let is_wanted = |number: &u32| epoch.is_none_or(|epoch| epoch == *number);
+    let fetching = async {
+        let mut all = Vec::new();
+        if is_wanted(&newest) {
+            let replicas: Vec<_> = cluster.view().members().iter().map(Replica::running).collect();
+            all.push(fetch_replicas(cluster, folder, newest, &replicas, progress).await?);
+        }
+        let past: Vec<u32> = (0..newest).rev().filter(is_wanted).collect();
+        if !past.is_empty() {
+            let holders = Holders::ask(cluster).await?;
+            for epoch in past {
+                all.push(fetch_past(cluster, folder, epoch, &holders, progress).await?);
+            }
+        }
+        Ok(all)
+    };
+    tokio::select! {
+        // An export that is interrupted says more.
+        biased;
+        all = Box::pin(fetching) => all,
+        Ok(()) = interrupt::wait() => Err(Error::Interrupted { advice: "run the same command again".into() }),
+    }
+}
+
+async fn fetch_past(
+    cluster: &Cluster,
+    folder: &Path,
+    epoch: u32,
+    holders: &Holders<'_>,
+    progress: Progress<'_>,
+) -> Result<Fetched, Error> {
+    let (stored, has_only_records) = (holders.stored(epoch), holders.has_only_records(epoch));
+    let stored = stored.into_iter().map(|(member, holding)| Replica {
+        member,
+        holding: Some(holding),
+        replaces_log: has_only_records && is_archived(holding),
+    });
+    let mut replicas: Vec<_> =
+        stored.chain(holders.running(epoch).into_iter().map(Replica::running)).collect();
+    replicas.sort_by_key(|replica| &replica.member.name);
+    let current: Vec<&str> = replicas.iter().map(|replica| replica.member.name.as_str()).collect();
+    let is_whole = |replica: &Replica<'_>| replica.holding.is_none_or(is_archived);
+    if !replicas.iter().any(is_whole) {
+        let former =
+            holders.former(epoch).into_iter().filter(|member| !current.contains(&member.name.as_str()));
+        replicas.extend(former.map(Replica::running));
+    }
+    let mut fetched = fetch_replicas(cluster, folder, epoch, &replicas, progress).await?;
+    let has_come = |name: &str| fetched.sources.iter().any(|source| source.name == name);
+    let is_partial = !replicas.iter().any(|replica| is_whole(replica) && has_come(&replica.member.name));
+    // Nobody expects the servers of a past epoch to be there still.
+    fetched.missing.retain(|missing| current.contains(&missing.node.as_str()));
+    for member in cluster.view().members() {
+        let node = member.name.clone();
+        match holders.silent().find(|(silent, _)| *silent == node) {
+            _ if has_come(&node) || current.contains(&node.as_str()) => {}
+            Some((_, reason)) => {
+                fetched.missing.push(Missing { node, reason: format!("it does not answer: {reason}") })
+            }
+            None => fetched.not_held_by.push(node),
+        }
+    }
+    Ok(Fetched { past: Some(Past { final_size: holders.final_size(epoch), is_partial }), ..fetched })
+}
+
+/// Fetches these copies of one epoch into the folder, all at once. A log that is there already is taken as it is.
 ///
 /// A member that sends without an end keeps nobody from the others' logs: each has its share of the free disk, and once all but `f`
 /// are there, the rest has five times as long as these took; or as long as a slow line needs for one like those that were there before. A
 /// log that is far longer than others is left out, too: to read it might take all time and memory.
-///
-/// # Errors
-///
-/// If it was interrupted, or the disk is full.
-pub async fn fetch(cluster: &Cluster, folder: &Path, progress: Progress<'_>) -> Result<Fetched, Error> {
+async fn fetch_replicas(
+    cluster: &Cluster,
+    folder: &Path,
+    epoch: u32,
+    replicas: &[Replica<'_>],
+    progress: Progress<'_>,
+) -> Result<Fetched, Error> {
     let reached: RefCell<BTreeMap<String, (u64, u64)>> = RefCell::default();
     let together = |node: &str, done: u64, all: u64| {
         let mut reached = reached.borrow_mut();
@@ -127,24 +244,25 @@ pub async fn fetch(cluster: &Cluster, folder: &Path, progress: Progress<'_>) -> 
             (done.saturating_add(one.0), all.saturating_add(one.1))
         };
         let (done, all) = reached.values().fold((0, 0), add);
-        progress("the logs", done, all);
+        progress(&format!("epoch {epoch}"), done, all);
     };
     let together: Progress<'_> = &together;
     let begun = written(&folder.join(UNFINISHED));
-    let (members, quorum) = (cluster.view().members(), cluster.view().quorum());
-    let file = |name: &str| folder.join(format!("{}.evidence", file_name(name)));
-    let there: Vec<u64> = members.iter().filter_map(|member| length(&file(&member.name))).collect();
+    let (quorum, is_newest) = (cluster.view().quorum(), epoch == cluster.view().epoch());
+    let suffix = if is_newest { String::new() } else { format!("@{epoch}") };
+    let file = |member: &Member| folder.join(format!("{}{suffix}.evidence", file_name(&member.name)));
+    let there: Vec<u64> = replicas.iter().filter_map(|replica| length(&file(replica.member))).collect();
     let room = usage::disk(folder).map(|(free, _)| room(free, &there, quorum));
     let slowly = slowly(&there, quorum.f());
     let ended = watch::Sender::new(0);
     let (file, ended) = (&file, &ended);
-    let (began, others) = (Instant::now(), quorum.n() - quorum.f());
-    let fetching = members.iter().map(|member| async move {
-        let (node, path) = (member.name.clone(), file(&member.name));
-        let source = Source { name: node.clone(), path: path.clone(), node: Some(node.clone()) };
-        let options = Options { node: Some(node.clone()), out: Some(path), from: 0, room };
-        let exported = tokio::select! {
-            exported = export(cluster, &options, together) => exported,
+    let (began, others) = (Instant::now(), replicas.len().saturating_sub(quorum.f()).max(1));
+    let fetching = replicas.iter().map(|replica| async move {
+        let (node, path) = (replica.member.name.clone(), file(replica.member));
+        let options =
+            Options { node: Some(node.clone()), epoch: Some(epoch), out: Some(path.clone()), from: 0, room };
+        let fetched = tokio::select! {
+            fetched = Box::pin(fetch_replica(cluster, replica, epoch, &path, &options, together)) => fetched,
             taken = overdue(ended.subscribe(), others, began, cluster.silence() + slowly) => {
                 let (now, taken) = (began.elapsed().as_secs(), taken.as_secs());
                 let reason =
@@ -154,23 +272,25 @@ pub async fn fetch(cluster: &Cluster, folder: &Path, progress: Progress<'_>) -> 
             }
         };
         ended.send_modify(|ended| *ended += 1);
-        match exported {
-            Ok(_) => Ok((source, None)),
-            Err(Error::Exists { path }) => {
-                Ok((source, Some(written(&path)).filter(|written| *written < begun)))
-            }
-            Err(error) => Err((node, error)),
-        }
+        (node, fetched)
     });
-    let (mut all, mut too_long) = (Fetched::default(), 0);
-    for fetched in join_all(fetching).await {
+    let (mut all, mut too_long) = (Fetched { epoch, ..Fetched::default() }, 0);
+    for (node, fetched) in join_all(fetching).await {
         match fetched {
-            Ok((source, kept)) => {
-                all.kept.extend(kept.map(|since| (source.name.clone(), since)));
-                all.sources.push(source);
+            Ok(paths) => {
+                for path in paths {
+                    let since = written(&path);
+                    all.kept.extend((since < begun).then(|| (node.clone(), since)));
+                    // A member's copy of a past epoch may come from another member's ledger.
+                    all.sources.push(Source {
+                        name: node.clone(),
+                        path,
+                        node: is_newest.then(|| node.clone()),
+                    });
+                }
             }
-            Err((_, error @ (Error::Interrupted { .. } | Error::File { .. }))) => return Err(error),
-            Err((node, error)) => {
+            Err(error @ (Error::Interrupted { .. } | Error::File { .. })) => return Err(error),
+            Err(error) => {
                 too_long += usize::from(matches!(error, Error::Room { .. }));
                 if too_long > quorum.f() {
                     // Not all of these lie: the disk is too small.
@@ -180,10 +300,45 @@ pub async fn fetch(cluster: &Cluster, folder: &Path, progress: Progress<'_>) -> 
             }
         }
     }
-    let (sources, made_up) = to_read(all.sources, quorum.f());
-    all.sources = sources;
+    // Files of records are small beside a log, and must not make every log look too long.
+    let (record_files, logs) = all.sources.into_iter().partition(|source| records::is_named_so(&source.path));
+    let (logs, made_up) = to_read(logs, quorum.f());
+    all.sources = [logs, record_files].concat();
     all.missing.extend(made_up);
     Ok(all)
+}
+
+/// Fetches one server's log to `path`, and its verdict records beside that. Returns the files.
+async fn fetch_replica(
+    cluster: &Cluster,
+    replica: &Replica<'_>,
+    epoch: u32,
+    path: &Path,
+    options: &Options,
+    progress: Progress<'_>,
+) -> Result<Vec<PathBuf>, Error> {
+    let Replica { member, holding, replaces_log } = *replica;
+    let mut files = Vec::new();
+    if holding.is_none_or(|holding| holding.has_log) {
+        match export_from(cluster, &[member], options, progress).await {
+            Err(Error::Exists { path }) => {
+                if let Some((_, found)) = origin(&path).filter(|(_, found)| *found != epoch) {
+                    let (expected, found) =
+                        (format!("one of epoch {epoch}"), format!("a log of epoch {found}"));
+                    return Err(Error::Other { path, expected, found });
+                }
+            }
+            exported => drop(exported?),
+        }
+        files.push(path.to_owned());
+    }
+    if holding.is_some_and(|holding| holding.records > 0 || !holding.has_log) {
+        let path = path.with_extension(records::EXTENSION);
+        let header = records::Header { cluster: cluster.trust.cluster(), epoch, replaces_log };
+        records::fetch(cluster, member, header, &path, options.room).await?;
+        files.push(path);
+    }
+    Ok(files)
 }
 
 /// How many bytes may come of each log that is not there yet, where so many are free and logs of these lengths are there.

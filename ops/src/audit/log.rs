@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use fairpost_proto::evidence_log::{self, Entry, Header, Reader, Record, Refused, Tokens, Verifier};
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::threshold::Token;
 use fairpost_proto::trust::Trust;
 
 use super::report::AuditedLog;
@@ -17,10 +16,10 @@ use crate::operator::now;
 /// How many bytes of each file are read at once.
 const BUFFER: usize = 256 * 1024;
 
-/// An entry, and the tokens of its leaves.
+/// An entry, and which of its leaves have a token.
 pub(super) struct Step {
     pub(super) entry: Arc<Entry>,
-    pub(super) tokens: Vec<Option<Token>>,
+    pub(super) has_token: Vec<bool>,
 }
 
 /// A log that is being read.
@@ -62,7 +61,7 @@ impl<'t> Log<'t> {
             leaves: Vec::new(),
             votes: Vec::new(),
         };
-        Some((self.source.name.clone(), Step { entry: Arc::new(entry), tokens: Vec::new() }))
+        Some((self.source.name.clone(), Step { entry: Arc::new(entry), has_token: Vec::new() }))
     }
 
     pub(super) fn name(&self) -> &str {
@@ -109,11 +108,11 @@ impl<'t> Log<'t> {
             let Some(record) = reader.next()? else { return Ok(step) };
             match &record {
                 Record::Entry(entry) => {
-                    step = Some(Step { entry: Arc::new(entry.clone()), tokens: Vec::new() });
+                    step = Some(Step { entry: Arc::new(entry.clone()), has_token: Vec::new() });
                 }
                 Record::Kept(kept) => {
                     if let Some(step) = &mut step {
-                        step.tokens.push(kept.token);
+                        step.has_token.push(kept.token.is_some());
                     }
                 }
                 Record::Header(_) | Record::End(_) => {}

@@ -1,8 +1,8 @@
-//! An audit of the whole cluster: the evidence logs of all nodes, each verified, and all compared.
+//! An audit of the whole cluster: all members' copies of every epoch, each verified, and all compared.
 //!
 //! # Specification
 //!
-//! The logs are read side by side, entry by entry. Each is verified as by `fairpostctl evidence verify`; and at each entry
+//! The logs of one epoch are read side by side, entry by entry. Each is verified as by `fairpostctl evidence verify`; and at each entry
 //!
 //! - nodes must have the same leaves, size and root: where they **part**, that is shown, with who has which, and whose root a
 //!   quorum has signed. A log that begins later than others must go on from a root that one of them has; if none comes that far, it
@@ -10,19 +10,21 @@
 //! - whoever signed two roots for one size, two leaves of one exchange in one round, or (all together) two tokens for one
 //!   exchange, is convicted by a proof of misconduct, which is verified before it is given out.
 //!
+//! Verdict records are verified one by one. Two tokens for one exchange are looked for across all epochs and files.
+//!
 //! What nodes blame each other for is their word, and shown as such; only a proof convicts.
 //!
 //! | exit | when |
 //! |---|---|
 //! | 0 | all logs hold and agree, up to the shortest |
 //! | 1 | a file can't be read |
-//! | 2 | so do those that could be had and compared, and some could not; or all are of an earlier audit |
+//! | 2 | so do those that could be had and compared, and some could not; or an epoch is missing or ends early; or all are of an earlier audit |
 //! | 4 | a log does not hold, nodes contradict each other, or somebody is convicted |
 //! | 75 | nobody answered |
 //!
 //! # Relies on
 //!
-//! The disk: fetched logs lie there while they are read. In memory there are about 80 bytes for each leaf of each log, and 40
+//! The disk: fetched logs lie there while they are read. In memory there are about 50 bytes for each leaf of each log of one epoch, and 40
 //! for each exchange with a token.
 //!
 //! # Guarantees
@@ -31,28 +33,36 @@
 //! A log takes time in proportion to its size, whatever is in it (test `many_leaves_for_one_exchange_hold_no_audit_up`).
 
 mod compare;
+mod decided;
 mod fetch;
 mod log;
 mod report;
 mod show;
 mod votes;
 
+use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use fairpost_proto::evidence_log::Tokens;
+use fairpost_proto::evidence_log::{Reader, Tokens};
+use fairpost_proto::ids::ClusterId;
+use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
 pub use compare::{Convicted, Group, Parting};
 pub use fetch::{Fetched, Folder, fetch};
-pub use report::{AuditedLog, Missing, Report, State};
+pub use report::{AuditedEpoch, AuditedLog, AuditedRecords, Missing, Report, State};
 pub use show::table;
 
-use compare::Comparison;
+use crate::backup::records;
+use crate::evidence::Gap;
+use compare::{Compared, Comparison};
+use decided::Decided;
 use log::Log;
 
-/// A log to audit.
+/// A log to audit, or a file of verdict records.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// How it is called in the report: the node, or the file.
@@ -73,18 +83,90 @@ pub struct Error {
     pub source: io::Error,
 }
 
-/// Audits these logs; `progress` hears how many leaves were looked at.
+/// Audits these files, epoch by epoch; `progress` hears how many leaves were looked at.
 ///
 /// # Errors
 ///
 /// If one can't be read. All that is wrong with what was read is in the report.
 pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Result<Report, Error> {
+    let own_epoch = |source: &Source| origin(&source.path).filter(|(cluster, _)| *cluster == trust.cluster());
+    let epochs: Vec<Option<u32>> = sources.iter().map(|source| Some(own_epoch(source)?.1)).collect();
+    let known = trust.view().epoch();
+    // A file that is of no epoch of this cluster is reported with the newest one that is audited.
+    let newest = epochs.iter().flatten().copied().filter(|epoch| *epoch <= known).max().unwrap_or(known);
+    let (mut groups, mut gaps) = (BTreeMap::from([(newest, Vec::new())]), Vec::new());
+    for (source, epoch) in sources.iter().zip(epochs) {
+        match epoch.unwrap_or(newest) {
+            epoch if epoch <= known => groups.entry(epoch).or_default().push(source.clone()),
+            epoch => {
+                let reason = format!(
+                    "{} was not verified, because the trust file knows views up to epoch {known}: get the newest \
+                     trust file with `fairpostctl change fetch`, or from an operator",
+                    source.name
+                );
+                gaps.push(Gap { epoch, reason });
+            }
+        }
+    }
+    let groups =
+        groups.into_iter().rev().map(|(epoch, sources)| Fetched { epoch, sources, ..Fetched::default() });
+    audit_epochs(trust, &groups.collect::<Vec<_>>(), gaps, progress)
+}
+
+/// Audits what was fetched, the newest epoch first.
+///
+/// # Errors
+///
+/// As [`audit`].
+pub fn audit_fetched(trust: &Trust, epochs: &[Fetched], progress: &dyn Fn(u64)) -> Result<Report, Error> {
+    audit_epochs(trust, epochs, Vec::new(), progress)
+}
+
+/// The cluster and the epoch that a file says it is of.
+fn origin(path: &Path) -> Option<(ClusterId, u32)> {
+    if records::is_named_so(path) {
+        return records::Reader::open(path).ok().map(|reader| (reader.header.cluster, reader.header.epoch));
+    }
+    Reader::new(File::open(path).ok()?).header().ok().map(|header| (header.cluster, header.epoch))
+}
+
+fn audit_epochs(
+    trust: &Trust,
+    epochs: &[Fetched],
+    mut gaps: Vec<Gap>,
+    progress: &dyn Fn(u64),
+) -> Result<Report, Error> {
+    let (mut decided, mut audited, mut convicted) = (Decided::default(), Vec::new(), Vec::new());
+    for fetched in epochs {
+        let (record_files, log_files): (Vec<_>, Vec<_>) =
+            fetched.sources.iter().partition(|source| records::is_named_so(&source.path));
+        let (logs, mut compared) = compare_logs(trust, fetched.epoch, &log_files, &mut decided, progress)?;
+        let records = record_files.into_iter().map(|source| verify_records(trust, source, &mut decided));
+        let records = records.collect::<Result<_, _>>()?;
+        convicted.append(&mut compared.convicted);
+        let epoch = AuditedEpoch::new(fetched, logs, records, compared);
+        gaps.extend(epoch.gap(trust, fetched));
+        audited.push(epoch);
+    }
+    let two_tokens = decided.find_two(trust, epochs.iter().flat_map(|fetched| &fetched.sources));
+    let proof = two_tokens.map(|act| Misconduct::new(trust.clone(), act));
+    convicted.extend(proof.and_then(|proof| Convicted::of(trust, &proof, "the logs")));
+    Ok(Report::new(trust, audited, gaps, convicted))
+}
+
+fn compare_logs(
+    trust: &Trust,
+    epoch: u32,
+    sources: &[&Source],
+    decided: &mut Decided,
+    progress: &dyn Fn(u64),
+) -> Result<(Vec<AuditedLog>, Compared), Error> {
     let mut tokens = Tokens::new(trust.cluster(), trust.public_key());
     let mut logs: Vec<Log<'_>> = Vec::new();
     for (place, source) in sources.iter().enumerate() {
         logs.push(Log::open(source, trust, place)?);
     }
-    let mut comparison = Comparison::new(trust);
+    let mut comparison = Comparison::new(trust, epoch);
     comparison.begin(logs.iter().filter_map(Log::beginning).collect());
     for log in &mut logs {
         log.advance(&mut tokens)?;
@@ -93,6 +175,8 @@ pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Resul
         let present = logs.iter().filter(|log| log.sequence() == Some(sequence));
         let present: Vec<_> = present.filter_map(|log| Some((log.name(), log.step()?))).collect();
         comparison.step(sequence, &present);
+        let leaves = present.iter().flat_map(|(_, step)| step.entry.leaves.iter().zip(&step.has_token));
+        leaves.filter(|(_, has_token)| **has_token).for_each(|(leaf, _)| decided.add(leaf));
         for log in logs.iter_mut().filter(|log| log.sequence() == Some(sequence)) {
             log.advance(&mut tokens)?;
         }
@@ -102,9 +186,19 @@ pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Resul
         }
     }
     check(&mut tokens, &mut logs);
-    comparison.decided_twice(sources);
-    let logs = logs.into_iter().map(|log| log.finish(trust)).collect();
-    Ok(Report::new(trust, logs, comparison.finish()))
+    Ok((logs.into_iter().map(|log| log.finish(trust)).collect(), comparison.finish()))
+}
+
+fn verify_records(trust: &Trust, source: &Source, decided: &mut Decided) -> Result<AuditedRecords, Error> {
+    let verified = records::verify(&source.path, trust, |record| decided.add(&record.leaf));
+    let records::Verified { records, replaces_log, problem } = verified.map_err(|error| {
+        let cause = match error {
+            crate::backup::Error::Io { source, .. } => source,
+            other => io::Error::other(other),
+        };
+        Error { path: source.path.clone(), source: cause }
+    })?;
+    Ok(AuditedRecords { name: source.name.clone(), records, replaces_log, problem })
 }
 
 fn check(tokens: &mut Tokens, logs: &mut [Log<'_>]) {

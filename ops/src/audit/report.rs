@@ -1,15 +1,15 @@
 //! What came of an audit.
 
 use fairpost_api::v1::Blames;
-use fairpost_proto::ids::Timestamp;
 use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::compare::{Compared, Convicted, Parting, add};
+use super::fetch::Fetched;
 use crate::blame;
 use crate::cluster::Said;
-use crate::evidence;
+use crate::evidence::{self, Extent, Gap};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -20,7 +20,7 @@ const VERSION: u32 = 1;
 pub enum State {
     /// All hold and agree.
     Clean,
-    /// Those that could be had and compared do; some could not, or none is of now.
+    /// Those that could be had and compared do; some could not, an epoch is incomplete, or none is of now.
     Incomplete,
     /// One does not hold, nodes contradict each other, or somebody is convicted.
     Invalid,
@@ -49,20 +49,53 @@ pub struct Report {
     pub cluster: String,
     /// The whole in a word.
     pub state: State,
+    /// The newest epoch that was audited.
+    #[serde(flatten)]
+    pub newest: AuditedEpoch,
+    /// The others, the latest first.
+    pub earlier_epochs: Vec<AuditedEpoch>,
+    /// The epochs that were to be audited, and are missing or end early.
+    pub incomplete_epochs: Vec<Gap>,
+    /// The epochs that were not asked for, because an epoch or files were named.
+    pub skipped_epochs: Vec<u32>,
+    /// Who is convicted, in any epoch.
+    pub convicted: Vec<Convicted>,
+    /// What nodes blame members for; null where no node was asked.
+    pub blames: Option<Vec<blame::Blame>>,
+}
+
+/// One epoch.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct AuditedEpoch {
+    /// The epoch.
+    pub epoch: u32,
     /// Up to which size all logs were compared: the shortest one's.
     pub compared_size: u64,
     /// The logs.
     pub logs: Vec<AuditedLog>,
+    /// The verdict records beside them, or in their place.
+    pub records: Vec<AuditedRecords>,
+    /// Current members that have no copy of it to audit.
+    pub not_held_by: Vec<String>,
     /// Nodes whose logs could not be had.
     pub missing: Vec<Missing>,
     /// Where logs part.
     pub partings: Vec<Parting>,
     /// How many entries differ between logs.
     pub parted_entries: u64,
-    /// Who is convicted.
-    pub convicted: Vec<Convicted>,
-    /// What nodes blame members for; null where no node was asked.
-    pub blames: Option<Vec<blame::Blame>>,
+}
+
+/// One member's verdict records of an epoch.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct AuditedRecords {
+    /// The node, or the file.
+    pub name: String,
+    /// How many are valid, up to the first problem.
+    pub records: u64,
+    /// Whether they stand in for the epoch's log.
+    pub replaces_log: bool,
+    /// What is wrong; null if nothing is.
+    pub problem: Option<String>,
 }
 
 /// One log.
@@ -100,23 +133,81 @@ impl AuditedLog {
     }
 }
 
-impl Report {
-    pub(super) fn new(trust: &Trust, mut logs: Vec<AuditedLog>, compared: Compared) -> Self {
+impl AuditedEpoch {
+    pub(super) fn new(
+        fetched: &Fetched,
+        mut logs: Vec<AuditedLog>,
+        records: Vec<AuditedRecords>,
+        compared: Compared,
+    ) -> Self {
         let longest = logs.iter().map(AuditedLog::size).max().unwrap_or_default();
-        let Compared { partings, parted_entries, convicted, apart } = compared;
         for log in &mut logs {
             log.behind = longest.saturating_sub(log.size());
-            log.apart = apart.contains(&log.name);
+            log.apart = compared.apart.contains(&log.name);
+            let kept = fetched.kept.iter().find(|(node, _)| *node == log.name);
+            log.kept_since = kept.map(|(_, since)| since.to_string());
         }
+        Self {
+            epoch: fetched.epoch,
+            compared_size: logs.iter().map(AuditedLog::size).min().unwrap_or_default(),
+            logs,
+            records,
+            not_held_by: fetched.not_held_by.clone(),
+            missing: fetched.missing.clone(),
+            partings: compared.partings,
+            parted_entries: compared.parted_entries,
+        }
+    }
+
+    /// What is missing of a past epoch that was fetched.
+    pub(super) fn gap(&self, trust: &Trust, fetched: &Fetched) -> Option<Gap> {
+        let past = fetched.past.as_ref()?;
+        let size = self.logs.iter().map(AuditedLog::size).max();
+        let replaces_log = self.records.iter().any(|records| records.replaces_log);
+        let gap = Extent { size, replaces_log, final_size: past.final_size }.gap(trust, self.epoch);
+        let reason = "the members have only a part of it".to_owned();
+        gap.or(past.is_partial.then_some(Gap { epoch: self.epoch, reason }))
+    }
+
+    fn is_valid(&self) -> bool {
+        self.logs.iter().all(|log| log.verification.valid)
+            && self.records.iter().all(|records| records.problem.is_none())
+            && self.parted_entries == 0
+    }
+
+    fn is_complete(&self) -> bool {
+        let is_old = !self.logs.is_empty() && self.logs.iter().all(|log| log.kept_since.is_some());
+        !is_old && self.missing.is_empty() && self.logs.iter().all(|log| !log.apart)
+    }
+
+    fn is_unreached(&self) -> bool {
+        self.logs.is_empty()
+            && self.records.is_empty()
+            && self.not_held_by.is_empty()
+            && !self.missing.is_empty()
+    }
+}
+
+impl Report {
+    /// `epochs` begin with the newest.
+    pub(super) fn new(
+        trust: &Trust,
+        epochs: Vec<AuditedEpoch>,
+        gaps: Vec<Gap>,
+        found: Vec<Convicted>,
+    ) -> Self {
+        let is_skipped = |number: &u32| epochs.iter().all(|epoch| epoch.epoch != *number);
+        let skipped_epochs = (0..=trust.view().epoch()).filter(is_skipped).collect();
+        let (mut epochs, mut convicted) = (epochs.into_iter(), Vec::new());
+        found.into_iter().for_each(|one| add(&mut convicted, one));
         let mut report = Self {
             version: VERSION,
             cluster: trust.cluster().to_string(),
             state: State::Clean,
-            compared_size: logs.iter().map(AuditedLog::size).min().unwrap_or_default(),
-            logs,
-            missing: Vec::new(),
-            partings,
-            parted_entries,
+            newest: epochs.next().unwrap_or_default(),
+            earlier_epochs: epochs.collect(),
+            incomplete_epochs: gaps,
+            skipped_epochs,
             convicted,
             blames: None,
         };
@@ -124,20 +215,9 @@ impl Report {
         report
     }
 
-    /// Adds that these nodes' logs were in the folder already, and since when.
-    pub fn keeps(&mut self, kept: &[(String, Timestamp)]) {
-        for (node, since) in kept {
-            for log in self.logs.iter_mut().filter(|log| log.name == *node) {
-                log.kept_since = Some(since.to_string());
-            }
-        }
-        self.judge();
-    }
-
-    /// Adds that these logs could not be had.
-    pub fn lacks(&mut self, missing: Vec<Missing>) {
-        self.missing = missing;
-        self.judge();
+    /// The epochs that were audited, the latest first.
+    pub fn epochs(&self) -> impl Iterator<Item = &AuditedEpoch> {
+        std::iter::once(&self.newest).chain(&self.earlier_epochs)
     }
 
     /// Adds what nodes blame members for. A proof among that convicts as one from the logs does.
@@ -153,13 +233,11 @@ impl Report {
     }
 
     fn judge(&mut self) {
-        let holds = self.logs.iter().all(|log| log.verification.valid);
-        let old = self.logs.iter().all(|log| log.kept_since.is_some());
-        self.state = if !holds || self.parted_entries > 0 || !self.convicted.is_empty() {
+        self.state = if !self.epochs().all(AuditedEpoch::is_valid) || !self.convicted.is_empty() {
             State::Invalid
-        } else if self.logs.is_empty() {
+        } else if self.epochs().all(AuditedEpoch::is_unreached) {
             State::Unreached
-        } else if old || !self.missing.is_empty() || self.logs.iter().any(|log| log.apart) {
+        } else if !self.epochs().all(AuditedEpoch::is_complete) || !self.incomplete_epochs.is_empty() {
             State::Incomplete
         } else {
             State::Clean

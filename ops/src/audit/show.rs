@@ -1,17 +1,65 @@
 //! The report for people.
 
-use super::report::{AuditedLog, Report, State};
-use crate::evidence::findings_text;
+use super::report::{AuditedEpoch, AuditedLog, Report, State};
+use crate::evidence::{findings_text, numbered};
 use crate::table;
 
 /// The whole report.
 pub fn table(report: &Report) -> String {
+    let mut text = format!("cluster   {}\n", report.cluster);
+    text.extend(report.epochs().map(epoch_text));
+    for convicted in &report.convicted {
+        text.push_str(&format!(
+            "\nCONVICTED {}: two {} for {}: {}; and {} (found in {})\n",
+            convicted.culprit,
+            convicted.kind,
+            convicted.subject,
+            convicted.first,
+            convicted.second,
+            convicted.found_in
+        ));
+        if let Some(file) = &convicted.file {
+            text.push_str(&format!("  proof in {file}\n"));
+        }
+    }
+    for blame in report.blames.iter().flatten() {
+        text.push_str(&format!(
+            "\n{} blames {} for {}, {} times since {}: {}\n",
+            blame.node, blame.member, blame.kind, blame.count, blame.first, blame.subject
+        ));
+    }
+    for gap in &report.incomplete_epochs {
+        text.push_str(&format!("\nepoch {} is INCOMPLETE: {}\n", gap.epoch, gap.reason));
+    }
+    let mut audited: Vec<u32> = report.epochs().map(|epoch| epoch.epoch).collect();
+    audited.reverse();
+    let mut scope = numbered(&audited);
+    if !report.skipped_epochs.is_empty() {
+        scope.push_str(&format!("; not audited: {}", numbered(&report.skipped_epochs)));
+    }
+    let has_unproven = report.epochs().flat_map(|epoch| &epoch.logs).any(|log| unproven(log) > 0);
+    text.push_str(&match report.state {
+        State::Clean if has_unproven => {
+            format!("\nclean: all logs agree, and nothing in them is wrong ({scope})\n")
+        }
+        State::Clean => format!("\nclean: all logs hold and agree ({scope})\n"),
+        State::Incomplete => "\nincomplete: what could be had and compared holds and agrees\n".to_owned(),
+        State::Invalid => "\nINVALID: see above\n".to_owned(),
+        State::Unreached => "\nnobody answered\n".to_owned(),
+    });
+    text
+}
+
+fn epoch_text(epoch: &AuditedEpoch) -> String {
     let mut text = format!(
-        "cluster   {}\nlogs      {} read and compared up to size {}\n",
-        report.cluster,
-        report.logs.len(),
-        report.compared_size
+        "\nepoch     {}\nlogs      {} read and compared up to size {}\n",
+        epoch.epoch,
+        epoch.logs.len(),
+        epoch.compared_size
     );
+    if !epoch.not_held_by.is_empty() {
+        text.push_str(&format!("no copy   on {}\n", epoch.not_held_by.join(", ")));
+    }
     let head = [
         "LOG",
         "SIZE",
@@ -26,10 +74,19 @@ pub fn table(report: &Report) -> String {
         "ROOT",
     ];
     let mut rows = vec![head.map(str::to_owned)];
-    rows.extend(report.logs.iter().map(row));
-    text.push('\n');
-    text.push_str(&table::text(rows));
-    for log in &report.logs {
+    rows.extend(epoch.logs.iter().map(row));
+    if !epoch.logs.is_empty() {
+        text.push('\n');
+        text.push_str(&table::text(rows));
+    }
+    for records in &epoch.records {
+        let (name, count) = (&records.name, records.records);
+        text.push_str(&match &records.problem {
+            None => format!("{name} has {count} verdict records, all valid\n"),
+            Some(problem) => format!("the verdict records of {name} are NOT valid: {problem}\n"),
+        });
+    }
+    for log in &epoch.logs {
         let verification = &log.verification;
         let found = findings_text("finding", &verification.findings, verification.findings_count)
             + &findings_text("note", &verification.notes, verification.notes_count);
@@ -51,7 +108,7 @@ pub fn table(report: &Report) -> String {
             text.push_str(&format!("\n{} goes on from size {from}, and no other comes that far\n", log.name));
         }
     }
-    for parting in &report.partings {
+    for parting in &epoch.partings {
         let index = parting.index.map(|index| format!(", leaf {index}")).unwrap_or_default();
         text.push_str(&format!("\nthe logs part at entry {}{index}:\n", parting.sequence));
         for group in &parting.groups {
@@ -65,30 +122,10 @@ pub fn table(report: &Report) -> String {
             ));
         }
     }
-    if report.parted_entries > 0 {
-        text.push_str(&format!("{} entries differ\n", report.parted_entries));
+    if epoch.parted_entries > 0 {
+        text.push_str(&format!("{} entries differ\n", epoch.parted_entries));
     }
-    for convicted in &report.convicted {
-        text.push_str(&format!(
-            "\nCONVICTED {}: two {} for {}: {}; and {} (found in {})\n",
-            convicted.culprit,
-            convicted.kind,
-            convicted.subject,
-            convicted.first,
-            convicted.second,
-            convicted.found_in
-        ));
-        if let Some(file) = &convicted.file {
-            text.push_str(&format!("  proof in {file}\n"));
-        }
-    }
-    for blame in report.blames.iter().flatten() {
-        text.push_str(&format!(
-            "\n{} blames {} for {}, {} times since {}: {}\n",
-            blame.node, blame.member, blame.kind, blame.count, blame.first, blame.subject
-        ));
-    }
-    for log in &report.logs {
+    for log in &epoch.logs {
         if let Some(since) = &log.kept_since {
             text.push_str(&format!(
                 "\nthe log of {} was not fetched: it was in the folder already, since {since}\n",
@@ -96,18 +133,9 @@ pub fn table(report: &Report) -> String {
             ));
         }
     }
-    for missing in &report.missing {
+    for missing in &epoch.missing {
         text.push_str(&format!("\nthe log of {} could not be had: {}\n", missing.node, missing.reason));
     }
-    text.push_str(match report.state {
-        State::Clean if report.logs.iter().any(|log| unproven(log) > 0) => {
-            "\nclean: all logs agree, and nothing in them is wrong\n"
-        }
-        State::Clean => "\nclean: all logs hold and agree\n",
-        State::Incomplete => "\nincomplete: what could be had and compared holds and agrees\n",
-        State::Invalid => "\nINVALID: see above\n",
-        State::Unreached => "\nnobody answered\n",
-    });
     text
 }
 

@@ -154,14 +154,14 @@ fn a_log_that_begins_later_is_compared_by_what_it_goes_on_from() {
         assert_eq!(report.state, expected, "{ranges:?}: {}", table(&report));
     }
     let report = audited(&trust, &[(0, 0, 2), (0, 3, 4)]);
-    assert_eq!(report.logs.iter().map(|log| log.apart).collect::<Vec<_>>(), [false, true]);
+    assert_eq!(report.newest.logs.iter().map(|log| log.apart).collect::<Vec<_>>(), [false, true]);
 }
 
 #[test]
 fn it_is_not_said_to_hold_what_nothing_signed_speaks_for() {
     let report = audited(&trust("post"), &[(0, 0, 2), (0, 0, 2)]);
     assert_eq!(report.state, State::Clean);
-    let texts = [table(&report), crate::evidence::table(&report.logs[0].verification)];
+    let texts = [table(&report), crate::evidence::table(&report.newest.logs[0].verification)];
     for text in texts {
         assert!(text.contains("speaks for 2 leaves"), "{text}");
         assert!(!text.contains("all of it holds") && !text.contains("all logs hold"), "{text}");

@@ -2,9 +2,16 @@
 //!
 //! # Specification
 //!
-//! A backup is a folder with the cluster's trust file and parts of evidence logs as [`evidence`] exports them:
-//! `EPOCH-FROM.evidence` begins with the leaf of this index. Each part goes on where the one before it had all votes and all tokens, so what came
-//! later is in the next one as well, and there it counts.
+//! A backup is a directory with the cluster's trust file and, for every epoch:
+//!
+//! | file | content |
+//! |---|---|
+//! | `EPOCH-FROM.evidence` | a part of its evidence log as [`evidence`] exports it, from the leaf of this index on |
+//! | `EPOCH.verdicts` | its verdicts that are not in the log, if there are any |
+//! | `EPOCH.json` | once it has ended: how much is saved of it |
+//!
+//! A part begins at the first leaf that lacked its token or votes, so parts overlap, and the longest need not be the
+//! last. A name that is taken gets a number.
 //!
 //! No secret is in it: neither keys nor shares, nor what a server has signed. So no server can be set back by it. [`restore`](restore()) has a server of a
 //! later epoch answer for what was decided.
@@ -12,13 +19,18 @@
 //! # Guarantees
 //!
 //! - What a part does not have to its end, or is of another log, is no part of it ([`verify`](verify()); test `a_backup_grows_by_what_is_new`).
-//! - A save that breaks off leaves what was there, and goes on from there next time ([`save`](save())).
+//! - A new directory has all epochs, or names those that it lacks (`a_new_backup_has_all_epochs`,
+//!   `lost_epochs_are_named`).
+//! - A save only adds files. One that is interrupted resumes next time ([`Saver`]).
 
+mod coverage;
+mod download;
 mod parts;
 pub(crate) mod records;
 mod restore;
 mod save;
 mod show;
+mod summary;
 mod verify;
 
 use std::io;
@@ -30,11 +42,12 @@ use fairpost_proto::ids::ClusterId;
 
 use crate::{evidence, settings};
 
+pub use download::NewFile;
 pub use parts::{Part, parts};
 pub(crate) use restore::take_folder;
 pub use restore::{Restored, restore};
-pub use save::{Saved, save};
-pub use show::{listed, table};
+pub use save::{Saved, Saver};
+pub use show::{listed, saved_lines, table};
 pub use verify::{Epoch, Report, Verified, verify};
 
 /// Why a backup is not made or used.

@@ -8,13 +8,12 @@ use fairpost_proto::evidence_log::{Header, Reader};
 use fairpost_proto::trust::Trust;
 
 use super::Error;
+pub(super) use crate::evidence::TRUST;
 use crate::settings;
 
 /// How many bytes of a file are read at once.
 const BUFFER: usize = 256 * 1024;
 const EXTENSION: &str = "evidence";
-/// The name of the trust file.
-pub(super) const TRUST: &str = "cluster.trust";
 
 /// A part of a backup.
 #[derive(Clone, Debug)]
@@ -39,6 +38,10 @@ impl Part {
     /// Index of its first leaf.
     pub const fn from(&self) -> u64 {
         self.header.log.size()
+    }
+
+    pub(super) const fn order(&self) -> (u32, u64, u64) {
+        (self.header.epoch, self.from(), self.header.size)
     }
 
     /// Its records.
@@ -67,6 +70,10 @@ pub(super) fn name(epoch: u32, from: u64) -> String {
     format!("{epoch:04}-{from:012}.{EXTENSION}")
 }
 
+pub(super) fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
 /// The parts in this folder, by epoch and first leaf.
 ///
 /// # Errors
@@ -81,6 +88,6 @@ pub fn parts(folder: &Path) -> Result<Vec<Part>, Error> {
             parts.push(Part::read(&path)?);
         }
     }
-    parts.sort_by_key(|part| (part.header.epoch, part.from()));
+    parts.sort_by_key(Part::order);
     Ok(parts)
 }

@@ -1,6 +1,9 @@
 //! `EPOCH.verdicts`: the verdicts of an epoch that are not in its evidence log (`verdict-file` in `fairpost.cddl`).
 //!
-//! Reading checks the framing and the digest only. Signatures and tokens are checked by [`verify`](super::verify()).
+//! Reading checks the framing and the digest only. Signatures and tokens are checked by [`verify()`].
+
+mod fetch;
+mod verify;
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
@@ -12,19 +15,21 @@ use fairpost_proto::ids::{ClusterId, Digest};
 use sha2::{Digest as _, Sha256};
 
 use super::Error;
+pub(crate) use fetch::fetch;
+pub(crate) use verify::{Verified, verify};
 
 const TAG: &str = "fairpost/verdict-file/v1";
-const EXTENSION: &str = "verdicts";
+pub(crate) const EXTENSION: &str = "verdicts";
 
 /// What a file is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Header {
+pub(crate) struct Header {
     /// The cluster.
-    pub cluster: ClusterId,
+    pub(crate) cluster: ClusterId,
     /// The epoch that decided the verdicts.
-    pub epoch: u32,
+    pub(crate) epoch: u32,
     /// Whether the records stand in for the epoch's log, which version 0.1.0-2 did not archive.
-    pub replaces_log: bool,
+    pub(crate) replaces_log: bool,
 }
 
 impl Header {
@@ -67,13 +72,18 @@ pub(crate) fn name(epoch: u32) -> String {
     format!("{epoch:04}.{EXTENSION}")
 }
 
+/// Whether a file of this name has verdict records.
+pub(crate) fn is_named_so(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == EXTENSION)
+}
+
 /// The files of verdict records in this directory, by ascending epoch.
 pub(super) fn files(folder: &Path) -> Result<Vec<(u32, PathBuf)>, Error> {
     let io = |source| Error::Io { path: folder.to_owned(), source };
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).map_err(io)? {
         let path = entry.map_err(io)?.path();
-        if path.extension().is_some_and(|extension| extension == EXTENSION) {
+        if is_named_so(&path) {
             files.push((Reader::open(&path)?.header.epoch, path));
         }
     }

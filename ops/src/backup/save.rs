@@ -1,143 +1,229 @@
-//! Saving what is new.
+//! Saving what is new: which server is asked for which epoch, and whether the epoch is complete afterwards.
 
-use std::fs::{self, DirBuilder};
-use std::io;
+use std::fs::{DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use fairpost_node::keys::public_file;
-use fairpost_proto::armor;
-use fairpost_proto::evidence_log::Record;
-use fairpost_proto::ids::{Span, Timestamp};
-use fairpost_proto::merkle::Frontier;
+use fairpost_api::v1::Holding;
+use fairpost_proto::view::Member;
 
 use super::Error;
-use super::parts::{Part, TRUST, check_cluster, name, parts};
+use super::download::{EpochFiles, NewFile};
+use super::parts::{TRUST, check_cluster};
+use super::summary::{Amount, Summary};
 use crate::cluster::Cluster;
-use crate::evidence::{self, Options, Progress, export};
-use crate::operator::now;
-use crate::settings;
+use crate::evidence::{self, Gap, Holders, Progress, is_archived, keep_trust};
+use crate::member::find;
 
-/// The name of the part on its way.
-const NEXT: &str = "next";
-/// For so long votes and tokens are waited for. What has none by then may never get any.
-const LATE: Span = Span::from_seconds(86_400);
-
-/// What was saved.
+/// What was saved of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Saved {
-    /// The server whose log it is.
-    pub node: String,
-    /// How many leaves the backup has of this epoch.
+    /// How many leaves the backup has of it.
     pub size: u64,
-    /// How many of them are new.
-    pub new: u64,
-    /// The new part; none if nothing is new.
-    pub part: Option<PathBuf>,
-    /// Its size in bytes.
-    pub bytes: u64,
+    /// How many verdict records.
+    pub records: u64,
+    /// The files that this run has added.
+    pub new: Vec<NewFile>,
+    /// What is still missing of it.
+    pub gap: Option<Gap>,
 }
 
-/// Saves what the cluster's log has beyond this folder, from this server or the first that answers.
-///
-/// # Errors
-///
-/// If the folder is no backup of this cluster, or nobody has the log.
-pub async fn save(
-    cluster: &Cluster,
-    folder: &Path,
-    node: Option<String>,
-    progress: Progress<'_>,
-) -> Result<Saved, Error> {
-    let io = |path: &Path| {
-        let path = path.to_owned();
-        move |source| Error::Io { path, source }
-    };
-    if !folder.exists() {
+/// One run of `backup save`.
+pub struct Saver<'a> {
+    cluster: &'a Cluster,
+    folder: &'a Path,
+    /// The server to use for every epoch that it has.
+    node: Option<&'a str>,
+    holders: Holders<'a>,
+    _lock: File,
+}
+
+impl<'a> Saver<'a> {
+    /// Opens or creates the directory, and asks the members what they hold.
+    ///
+    /// # Errors
+    ///
+    /// If the directory is no backup of this cluster or is in use, or the members refuse the operator's key.
+    pub async fn open(cluster: &'a Cluster, folder: &'a Path, node: Option<&'a str>) -> Result<Self, Error> {
+        let io = |source| Error::Io { path: folder.to_owned(), source };
+        check_cluster(&folder.join(TRUST), &cluster.trust)?;
+        let holders = Holders::ask(cluster).await.map_err(evidence::Error::from)?;
         // What persons signed is in it.
-        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io(folder))?;
-    }
-    let (trust, epoch) = (folder.join(TRUST), cluster.view().epoch());
-    check_cluster(&trust, &cluster.trust)?;
-    let known = parts(folder)?.into_iter().rfind(|part| part.header.epoch == epoch);
-    let (had, from) = match &known {
-        Some(last) => (last.header.size, settled(last, cluster)?),
-        None => (0, Frontier::new()),
-    };
-    let next = folder.join(NEXT);
-    let options = Options { node, out: Some(next.clone()), from: from.size(), room: None };
-    let exported = match fresh(cluster, &options, progress).await {
-        // What broke off last time is of a server that does not answer now, or begins elsewhere.
-        Err(evidence::Error::Other { .. } | evidence::Error::Unreached { .. }) if part_of(&next).exists() => {
-            fs::remove_file(part_of(&next)).map_err(io(&next))?;
-            fresh(cluster, &options, progress).await?
+        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io)?;
+        let lock = File::open(folder).map_err(io)?;
+        // Some network file systems can't lock a directory. A download still locks its own file.
+        if let Err(TryLockError::WouldBlock) = lock.try_lock() {
+            return Err(evidence::Error::Busy { path: folder.to_owned() }.into());
         }
-        exported => exported?,
-    };
-    let part = Part::read(&next)?;
-    if let Some(known) = known.filter(|_| part.header.log != from) {
-        fs::remove_file(&next).map_err(io(&next))?;
-        return Err(Error::OtherLog { node: exported.node, path: known.path });
+        keep_trust(&cluster.trust, folder).map_err(io)?;
+        Ok(Self { cluster, folder, node, holders, _lock: lock })
     }
-    let known = trust.exists().then(|| settings::read_trust(&trust)).transpose()?;
-    if known.is_none_or(|known| known.view().epoch() < epoch) {
-        let text = armor::encode(armor::TRUST, &cluster.trust.to_bytes());
-        public_file::write(&trust, text.as_bytes()).map_err(io(&trust))?;
-    }
-    let (new, size) = (exported.size.saturating_sub(had), exported.size);
-    let saved = Saved { node: exported.node, size, new, part: None, bytes: 0 };
-    if new == 0 && from.size() == size && size > 0 {
-        fs::remove_file(&next).map_err(io(&next))?;
-        return Ok(saved);
-    }
-    let path = folder.join(name(epoch, from.size()));
-    fs::rename(&next, &path).map_err(io(&path))?;
-    fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(io(folder))?;
-    Ok(Saved { part: Some(path), bytes: part.bytes, ..saved })
-}
 
-/// Exports anew, or goes on with what broke off.
-async fn fresh(
-    cluster: &Cluster,
-    options: &Options,
-    progress: Progress<'_>,
-) -> Result<evidence::Exported, evidence::Error> {
-    if let Some(next) = &options.out {
-        match fs::remove_file(next) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                let advice = "remove it".into();
-                return Err(evidence::Error::File { path: next.clone(), source: error, advice });
-            }
-            _ => {}
+    /// Saves what the cluster has of this epoch beyond the directory.
+    ///
+    /// # Errors
+    ///
+    /// If the directory can't be read or written, or no server gives the newest epoch. Of a past epoch that can't be
+    /// had the result says so.
+    pub async fn save(&self, epoch: u32, progress: Progress<'_>) -> Result<Saved, Error> {
+        let mut files = EpochFiles::open(self.cluster, self.folder, epoch, progress)?;
+        let view = self.cluster.view();
+        if epoch == view.epoch() {
+            let members = match self.node {
+                Some(name) => vec![find(view, name).map_err(evidence::Error::from)?],
+                None => view.members().iter().collect(),
+            };
+            files.continue_log(&members).await?;
+            return Ok(Saved {
+                size: files.size().unwrap_or_default(),
+                records: 0,
+                new: files.new,
+                gap: None,
+            });
         }
+        let mut summary = Summary::read(self.folder, epoch);
+        summary.final_size = summary.final_size.max(self.holders.final_size(epoch));
+        let mut problems = Vec::new();
+        let is_reached = Box::pin(self.save_stored(&mut files, &mut summary, &mut problems)).await?
+            || Box::pin(self.save_running(&mut files, &summary, &mut problems)).await?;
+        summary.write(self.folder, epoch)?;
+        let mut gap = files.extent(summary.final_size)?.gap(&self.cluster.trust, epoch);
+        if !is_reached {
+            gap = self.explain(gap, &files, problems)?;
+        }
+        Ok(Saved {
+            size: files.size().unwrap_or_default(),
+            records: summary.saved.records,
+            new: files.new,
+            gap,
+        })
     }
-    export(cluster, options, progress).await
-}
 
-/// Where an export has what it brings until it is whole.
-fn part_of(next: &Path) -> PathBuf {
-    next.with_extension("part")
-}
+    /// Only the server that was named, if it is among these.
+    fn chosen<T>(&self, mut all: Vec<T>, member: impl Fn(&T) -> &Member) -> Vec<T> {
+        let is_named = |one: &T| Some(member(one).name.as_str()) == self.node;
+        if all.iter().any(is_named) {
+            all.retain(is_named);
+        }
+        all
+    }
 
-/// The log up to the first entry of this part that may still get votes or tokens, or up to its end.
-fn settled(part: &Part, cluster: &Cluster) -> Result<Frontier, Error> {
-    let (mut reader, q) = (part.open()?, cluster.view().quorum().q());
-    let (mut before, mut time) = (part.header.log.clone(), Timestamp::EPOCH);
-    while let Some(record) = reader.next().map_err(|source| part.failed(source))? {
-        let lacks = match record {
-            Record::Entry(entry) => {
-                time = entry.time;
-                let votes = |place| entry.votes.iter().filter(|ballot| ballot.has(place)).count();
-                (0..entry.leaves.len()).any(|place| votes(place) < q)
+    /// Downloads from each member whose history store has more than the directory. Returns whether the directory then
+    /// has all that one complete copy has.
+    async fn save_stored(
+        &self,
+        files: &mut EpochFiles<'_>,
+        summary: &mut Summary,
+        problems: &mut Vec<String>,
+    ) -> Result<bool, Error> {
+        let stored = self.holders.stored(files.epoch);
+        if stored.is_empty() {
+            return Ok(false);
+        }
+        if summary.files != files.names()? {
+            (summary.saved, summary.files) = (files.count()?, files.names()?);
+            summary.fetched.clear();
+        }
+        let (archived, partial): (Vec<_>, Vec<_>) = stored.into_iter().partition(|(_, it)| is_archived(it));
+        let mut is_complete = false;
+        for (member, holding) in self.chosen(archived, |(member, _)| member).into_iter().chain(partial) {
+            match self.save_copy(files, summary, member, holding).await {
+                Ok(()) => is_complete |= is_archived(holding),
+                Err(error) => problems.push(of_one_server(error)?),
             }
-            Record::Kept(kept) => kept.token.is_none(),
-            _ => false,
+            summary.files = files.names()?;
+        }
+        Ok(is_complete)
+    }
+
+    async fn save_copy(
+        &self,
+        files: &mut EpochFiles<'_>,
+        summary: &mut Summary,
+        member: &Member,
+        holding: &Holding,
+    ) -> Result<(), Error> {
+        let offer = Amount::of(holding);
+        // A member may count in another way, or lie: it is asked once for each number that it gives.
+        let is_new = summary.fetched.get(&member.name) != Some(&offer);
+        let mut has_asked = false;
+        if is_new && offer.has_better_log(&summary.saved) {
+            files.complete_log(member).await?;
+            (summary.saved, has_asked) = (files.count()?, true);
+        }
+        let replaces_log = is_archived(holding) && self.holders.has_only_records(files.epoch);
+        if is_new && offer.has_better_records(&summary.saved)
+            || replaces_log && !files.extent(None)?.replaces_log
+        {
+            files.add_records(member, replaces_log).await?;
+            (summary.saved, has_asked) = (files.count()?, true);
+        }
+        if has_asked {
+            summary.fetched.insert(member.name.clone(), offer);
+        }
+        Ok(())
+    }
+
+    /// Continues the log from a server that still runs the epoch. Returns whether one gave it.
+    async fn save_running(
+        &self,
+        files: &mut EpochFiles<'_>,
+        summary: &Summary,
+        problems: &mut Vec<String>,
+    ) -> Result<bool, Error> {
+        let epoch = files.epoch;
+        let has_all = |files: &EpochFiles<'_>| {
+            Ok::<_, Error>(files.extent(summary.final_size)?.gap(&self.cluster.trust, epoch).is_none())
         };
-        if lacks && time.plus(LATE) > now() {
-            return Ok(before);
+        let mut members = self.holders.running(epoch);
+        if summary.final_size.is_none() || !has_all(files)? {
+            members.extend(self.holders.former(epoch));
         }
-        // It stays before an entry until all is read that is kept of its leaves.
-        before.clone_from(&reader.whole().log);
+        let mut is_reached = false;
+        for member in self.chosen(members, |member| member) {
+            match files.continue_log(&[member]).await {
+                Ok(()) if has_all(files)? => return Ok(true),
+                // It lags, and the next one may not.
+                Ok(()) => is_reached = true,
+                Err(error) => problems.push(of_one_server(error)?),
+            }
+        }
+        Ok(is_reached)
     }
-    Ok(before)
+
+    /// What is missing of an epoch that no server gave completely. Nothing is, if the directory had it already and no
+    /// member has more.
+    fn explain(
+        &self,
+        gap: Option<Gap>,
+        files: &EpochFiles<'_>,
+        mut problems: Vec<String>,
+    ) -> Result<Option<Gap>, Error> {
+        let epoch = files.epoch;
+        problems
+            .extend(self.holders.silent().map(|(node, reason)| format!("{node} does not answer: {reason}")));
+        let problems = problems.join("; ");
+        if self.holders.is_unreached() {
+            return Err(evidence::Error::Unreached { node: "every node".into(), reason: problems }.into());
+        }
+        let stored = self.holders.stored(epoch);
+        let has_as_much =
+            |(_, it): &(&Member, &Holding)| is_archived(it) || Some(it.log_size) >= files.size();
+        let is_held = stored.iter().any(has_as_much) || !self.holders.running(epoch).is_empty();
+        let lacks =
+            gap.map(|gap| gap.reason).or_else(|| is_held.then(|| "some of it may be missing".to_owned()));
+        let details = if problems.is_empty() { problems } else { format!(" ({problems})") };
+        Ok(lacks
+            .map(|lacks| Gap { epoch, reason: format!("{lacks}, and no server gives all of it{details}") }))
+    }
+}
+
+/// The text of an error after which another server is worth trying; any other error as it is.
+fn of_one_server(error: Error) -> Result<String, Error> {
+    use evidence::Error::{Broken, Log, Other, Refused, Unreached};
+    match error {
+        Error::Export(Unreached { .. } | Broken { .. } | Refused { .. } | Other { .. } | Log { .. })
+        | Error::OtherLog { .. } => Ok(error.to_string()),
+        other => Err(other),
+    }
 }

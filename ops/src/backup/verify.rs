@@ -1,13 +1,17 @@
-//! Verifying a backup: each part by itself, and that they go on where the one before them was.
+//! Verifying a backup: each file by itself, that the parts continue one another, and that no epoch is missing.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::Path;
 
+use fairpost_proto::merkle::Frontier;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
-use super::Error;
-use super::parts::{Part, parts};
-use crate::evidence::{self, Progress};
+use super::parts::{Part, file_name, parts};
+use super::summary::Summary;
+use super::{Error, records};
+use crate::evidence::{self, Extent, Gap, Limits, Progress};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -17,16 +21,20 @@ const VERSION: u32 = 1;
 pub struct Report {
     /// Version of this form: 1.
     pub version: u32,
-    /// Whether all of it holds.
+    /// Whether all that is there is valid.
     pub valid: bool,
+    /// Whether it has every epoch of the trust file.
+    pub complete: bool,
     /// The trusted cluster's id.
     pub cluster: String,
-    /// By epoch.
+    /// The epochs of which it has anything.
     pub epochs: Vec<Epoch>,
+    /// The epochs that are missing, or end early.
+    pub incomplete_epochs: Vec<Gap>,
 }
 
 /// What there is of one epoch.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Epoch {
     /// The epoch.
     pub epoch: u32,
@@ -34,91 +42,131 @@ pub struct Epoch {
     pub size: u64,
     /// The time of the last entry; null if there is none.
     pub time: Option<String>,
-    /// The parts.
+    /// How many verdict records there are beside the log.
+    pub records: u64,
+    /// The parts of the log, and the files of records.
     pub parts: Vec<Verified>,
 }
 
-/// A part.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+/// A file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Verified {
     /// The file's name.
     pub file: String,
-    /// The server whose log it is.
+    /// The server whose log it is; empty for verdict records.
     pub node: String,
     /// Index of its first leaf.
     pub from: u64,
     /// Size of the log after the last.
     pub size: u64,
+    /// How many verdict records it has; null for a part of the log.
+    pub records: Option<u64>,
     /// The file's size.
     pub bytes: u64,
     /// What is wrong; null if nothing is.
     pub problem: Option<String>,
 }
 
-/// Verifies the backup in this folder. `progress` hears of which file how many leaves were looked at, and how many there are to be.
+/// Verifies the backup in this directory, with its own trust file if that extends `trust`. `progress` hears of which
+/// file how many leaves were looked at, and how many there are to be.
 ///
 /// # Errors
 ///
 /// If a file can't be read, or there is none. What is wrong with what was read is in the report.
 pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
-    let parts = parts(folder)?;
-    if parts.is_empty() {
+    let (parts, record_files) = (parts(folder)?, records::files(folder)?);
+    if parts.is_empty() && record_files.is_empty() {
         return Err(Error::Empty { path: folder.to_owned() });
     }
-    let mut epochs: Vec<Epoch> = Vec::new();
-    for (place, part) in parts.iter().enumerate() {
-        let before = place.checked_sub(1).and_then(|before| parts.get(before));
-        let before = before.filter(|before| before.header.epoch == part.header.epoch);
-        let file = part.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let report = {
-            let input = evidence::open(&part.path);
-            let input = input.map_err(|source| Error::Io { path: part.path.clone(), source })?;
-            evidence::verify(input, trust, &|done, all| progress(&file, done, all))
-        };
-        let report = report.map_err(|source| Error::Io { path: part.path.clone(), source })?;
-        let found = report.findings.first().map(|finding| finding.problem.clone());
-        let problem = report.problem.or(found).or(gap(before, part)?);
-        let verified = Verified {
-            file,
-            node: part.header.node.clone(),
-            from: part.from(),
-            size: report.log.as_ref().map_or(part.from(), |log| log.size),
-            bytes: part.bytes,
-            problem,
-        };
-        let (size, time) = (verified.size, report.log.and_then(|log| log.time));
-        match epochs.last_mut().filter(|epoch| epoch.epoch == part.header.epoch) {
-            Some(epoch) => {
-                (epoch.size, epoch.time) = (size, time.or(epoch.time.take()));
-                epoch.parts.push(verified);
-            }
-            None => epochs.push(Epoch { epoch: part.header.epoch, size, time, parts: vec![verified] }),
+    let trust = &evidence::newer_trust(trust, folder);
+    let mut numbers: BTreeSet<u32> = (0..=trust.view().epoch()).collect();
+    numbers.extend(
+        parts.iter().map(|part| part.header.epoch).chain(record_files.iter().map(|(epoch, _)| *epoch)),
+    );
+    let (mut epochs, mut gaps) = (Vec::new(), Vec::new());
+    for number in numbers {
+        let parts: Vec<&Part> = parts.iter().filter(|part| part.header.epoch == number).collect();
+        let mut epoch = Epoch { epoch: number, ..Epoch::default() };
+        verify_log(&mut epoch, &parts, trust, progress)?;
+        let mut replaces_log = false;
+        for (_, path) in record_files.iter().filter(|(epoch, _)| *epoch == number) {
+            replaces_log |= verify_records(&mut epoch, path, trust, progress)?;
+        }
+        let summary = Summary::read(folder, number);
+        let size = (!parts.is_empty()).then_some(epoch.size);
+        let gap = Extent { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
+        gaps.extend(gap.or_else(|| {
+            let (found, saved) = (epoch.records, summary.saved.records);
+            (found < saved)
+                .then(|| Gap { epoch: number, reason: format!("it has {found} of {saved} verdict records") })
+        }));
+        if !epoch.parts.is_empty() {
+            epochs.push(epoch);
         }
     }
     let valid = epochs.iter().flat_map(|epoch| &epoch.parts).all(|part| part.problem.is_none());
-    Ok(Report { version: VERSION, valid, cluster: trust.cluster().to_string(), epochs })
+    let (cluster, complete) = (trust.cluster().to_string(), gaps.is_empty());
+    Ok(Report { version: VERSION, valid, complete, cluster, epochs, incomplete_epochs: gaps })
 }
 
-/// What is wrong with where this part begins, if anything is.
-fn gap(before: Option<&Part>, part: &Part) -> Result<Option<String>, Error> {
-    let from = part.from();
-    let Some(before) = before else {
-        return Ok(
-            (from > 0).then(|| format!("it begins with leaf {from}, and what comes before it is missing"))
-        );
-    };
-    let mut reader = before.open()?;
-    let mut log = before.header.log.clone();
-    // A part that breaks off is named as such.
-    while log.size() < from
-        && let Ok(Some(_)) = reader.next()
-    {
-        log.clone_from(&reader.whole().log);
+/// Verifies the parts of one epoch, reading each once.
+fn verify_log(
+    epoch: &mut Epoch,
+    parts: &[&Part],
+    trust: &Trust,
+    progress: Progress<'_>,
+) -> Result<(), Error> {
+    // For each size at which a part begins: the logs of that size in the parts so far.
+    let mut starts: BTreeMap<u64, Vec<Frontier>> =
+        parts.iter().map(|part| (part.from(), Vec::new())).collect();
+    let mut longest: Option<String> = None;
+    for part in parts {
+        let (file, from) = (file_name(&part.path), part.from());
+        let continues = starts.get(&from).is_some_and(|logs| logs.contains(&part.header.log));
+        let gap = match &longest {
+            _ if from == 0 || continues => None,
+            None => Some(format!("it begins with leaf {from}, and what comes before it is missing")),
+            Some(before) if epoch.size < from => {
+                Some(format!("leaves {} to {from} are missing between {before} and this", epoch.size))
+            }
+            Some(before) => Some(format!("it goes on with another log than {before}")),
+        };
+        let mut observe = |log: &Frontier| {
+            if let Some(logs) = starts.get_mut(&log.size()).filter(|logs| !logs.contains(log)) {
+                logs.push(log.clone());
+            }
+        };
+        let progress = |done, all| progress(&file, done, all);
+        let report = evidence::open(&part.path)
+            .and_then(|input| {
+                evidence::verify_observed(input, trust, Limits::DEFAULT, &progress, &mut observe)
+            })
+            .map_err(|source| Error::Io { path: part.path.clone(), source })?;
+        let problem = report.first_problem().or(gap);
+        let (size, time) = report.log.map_or((from, None), |log| (log.size, log.time));
+        if size >= epoch.size {
+            (epoch.size, epoch.time, longest) = (size, time.or(epoch.time.take()), Some(file.clone()));
+        }
+        let node = part.header.node.clone();
+        epoch.parts.push(Verified { file, node, from, size, records: None, bytes: part.bytes, problem });
     }
-    let file = before.path.file_name().unwrap_or_default().to_string_lossy();
-    Ok(match log.size() {
-        size if size < from => Some(format!("leaves {size} to {from} are missing between {file} and this")),
-        _ if log != part.header.log => Some(format!("it goes on with another log than {file}")),
-        _ => None,
-    })
+    Ok(())
+}
+
+/// Returns whether the records stand in for the log.
+fn verify_records(
+    epoch: &mut Epoch,
+    path: &Path,
+    trust: &Trust,
+    progress: Progress<'_>,
+) -> Result<bool, Error> {
+    let bytes = fs::metadata(path).map_err(|source| Error::Io { path: path.to_owned(), source })?.len();
+    let (file, mut done) = (file_name(path), 0);
+    let records::Verified { records, replaces_log, problem } = records::verify(path, trust, |_| {
+        done += 1;
+        progress(&file, done, 0);
+    })?;
+    epoch.records = epoch.records.max(records);
+    epoch.parts.push(Verified { file, records: Some(records), bytes, problem, ..Verified::default() });
+    Ok(replaces_log)
 }

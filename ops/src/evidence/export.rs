@@ -9,8 +9,9 @@ use fairpost_proto::evidence_log::split;
 use fairpost_proto::view::Member;
 use tonic::Streaming;
 
+use super::holders::{Holders, is_archived};
 use super::target::Target;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Stranger, in_epoch};
 use crate::member::{Unknown, find};
 use crate::status::explain;
 
@@ -19,6 +20,8 @@ use crate::status::explain;
 pub struct Options {
     /// The node's name; none: the first that answers.
     pub node: Option<String>,
+    /// The epoch; none: the newest.
+    pub epoch: Option<u32>,
     /// The file; none: standard output.
     pub out: Option<PathBuf>,
     /// Index of the leaf to begin with.
@@ -51,6 +54,23 @@ pub enum Error {
     /// The view has no such member.
     #[error(transparent)]
     NoMember(#[from] Unknown),
+    /// The members refuse the operator's key.
+    #[error(transparent)]
+    Stranger(#[from] Stranger),
+    /// The cluster has not come so far.
+    #[error("there is no epoch {epoch} yet")]
+    NoEpoch {
+        /// The epoch.
+        epoch: u32,
+    },
+    /// All current members answer, and no server has the log.
+    #[error("no server has the whole log of epoch {epoch}: {advice}")]
+    NoLog {
+        /// The epoch.
+        epoch: u32,
+        /// What there is instead.
+        advice: &'static str,
+    },
     /// The file is there.
     #[error("{path} is there already, and was not touched; choose another file")]
     Exists {
@@ -141,7 +161,7 @@ impl Error {
     /// What the command exits with.
     pub const fn exit_code(&self) -> u8 {
         match self {
-            Self::NoMember(_) => 64,
+            Self::NoMember(_) | Self::NoEpoch { .. } => 64,
             Self::Unreached { .. } | Self::Broken { .. } | Self::Interrupted { .. } | Self::Busy { .. } => 75,
             _ => 1,
         }
@@ -154,16 +174,52 @@ impl Error {
 ///
 /// See [`Error`].
 pub async fn export(cluster: &Cluster, options: &Options, progress: Progress<'_>) -> Result<Exported, Error> {
-    let view = cluster.view();
-    let wanted = match &options.node {
-        Some(name) => vec![find(view, name)?],
-        None => view.members().iter().collect(),
-    };
+    let (view, epoch) = (cluster.view(), options.epoch.unwrap_or(cluster.view().epoch()));
+    let of_then = cluster.trust.view_of(epoch).ok_or(Error::NoEpoch { epoch })?;
+    if let Some(name) = &options.node {
+        let views = [view, of_then];
+        let mut named: Vec<&Member> =
+            views.iter().filter_map(|view| Some(view.member_by_name(name)?.1)).collect();
+        named.dedup_by_key(|member| member.address.clone());
+        if named.is_empty() {
+            find(view, name)?;
+        }
+        return export_from(cluster, &named, options, progress).await;
+    }
+    if epoch == view.epoch() {
+        return export_from(cluster, &view.members().iter().collect::<Vec<_>>(), options, progress).await;
+    }
+    let holders = Holders::ask(cluster).await?;
+    let stored = holders.stored(epoch);
+    let whole = stored.iter().filter(|(_, it)| is_archived(it) && it.has_log).map(|(member, _)| *member);
+    let holding: Vec<&Member> = whole.chain(holders.running(epoch)).collect();
+    let is_lost = holding.is_empty() && holders.silent().next().is_none();
+    match export_from(cluster, &[holding, holders.former(epoch)].concat(), options, progress).await {
+        Err(Error::Unreached { .. }) if is_lost => {
+            let advice = match (holders.has_only_records(epoch), stored.is_empty()) {
+                (true, _) => {
+                    "version 0.1.0-2 archived it as verdict records, which `fairpostctl backup save` saves"
+                }
+                (_, false) => "--node exports the part that a member has",
+                (_, true) => "look for it in a backup",
+            };
+            Err(Error::NoLog { epoch, advice })
+        }
+        exported => exported,
+    }
+}
+
+/// Exports from the first of these members that has the log, whatever node `options` name.
+pub(crate) async fn export_from(
+    cluster: &Cluster,
+    members: &[&Member],
+    options: &Options,
+    progress: Progress<'_>,
+) -> Result<Exported, Error> {
     let mut target = Target::open(&cluster.trust, options)?;
-    let candidates = match target.node() {
-        Some(begun) => wanted.into_iter().filter(|member| member.name == begun).collect(),
-        None => wanted,
-    };
+    let begun = target.node();
+    let is_candidate = |member: &&Member| begun.as_ref().is_none_or(|begun| member.name == *begun);
+    let candidates: Vec<&Member> = members.iter().copied().filter(is_candidate).collect();
     let filled = tokio::select! {
         filled = fill(cluster, &candidates, &mut target, options, progress) => filled,
         Ok(()) = interrupt::wait() => Err(Error::Interrupted { advice: String::new() }),
@@ -184,17 +240,21 @@ async fn fill(
 ) -> Result<String, Error> {
     let mut silent = Vec::new();
     for member in candidates {
-        let request = target.request(options);
-        match begin(cluster, member, request).await {
-            Ok(stream) => {
-                copy(cluster, &member.name, stream, target, progress).await?;
-                return Ok(member.name.clone());
-            }
+        let copied = match begin(cluster, member, target.request(options)).await {
+            Ok(stream) => copy(cluster, &member.name, stream, target, progress).await,
+            Err(error) => Err(error),
+        };
+        match copied {
+            Ok(()) => return Ok(member.name.clone()),
             Err(Error::Unreached { node, reason }) => silent.push((node, reason)),
             Err(other) => return Err(other),
         }
     }
     Err(match silent.as_slice() {
+        [] => Error::Unreached {
+            node: "every node".into(),
+            reason: "none that has this log was reached".into(),
+        },
         [(node, reason)] => Error::Unreached { node: node.clone(), reason: reason.clone() },
         all => {
             let all: Vec<String> = all.iter().map(|(node, reason)| format!("{node} ({reason})")).collect();
@@ -207,13 +267,13 @@ async fn fill(
 async fn begin(
     cluster: &Cluster,
     member: &Member,
-    request: ExportEvidenceRequest,
+    (epoch, request): (u32, ExportEvidenceRequest),
 ) -> Result<Streaming<ExportEvidenceResponse>, Error> {
     let (node, patience) = (|| member.name.clone(), cluster.patience);
     let asking = async {
         let client = cluster.audit(member);
         let mut client = client.map_err(|reason| Error::Unreached { node: node(), reason })?;
-        let answer = client.export_evidence(request).await.map_err(|status| {
+        let answer = client.export_evidence(in_epoch(Some(epoch), request)).await.map_err(|status| {
             let reason = explain(&status);
             match status.code() {
                 tonic::Code::PermissionDenied

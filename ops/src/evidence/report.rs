@@ -17,6 +17,8 @@ pub struct Report {
     pub valid: bool,
     /// Why the file was not read to its end, if it was not.
     pub problem: Option<String>,
+    /// The file's epoch, if it was not verified because the trust file is older.
+    pub needs_epoch: Option<u32>,
     /// The trusted cluster's id.
     pub cluster: String,
     /// What the file is of; null if it was not read at all.
@@ -136,6 +138,7 @@ impl Report {
             version: VERSION,
             valid: false,
             problem: Some(problem),
+            needs_epoch: None,
             cluster: trust.cluster().to_string(),
             log: None,
             checked: Vec::new(),
@@ -144,6 +147,11 @@ impl Report {
             notes_count: 0,
             notes: Vec::new(),
         }
+    }
+
+    /// Why it is not valid, in one line; none if it is.
+    pub fn first_problem(&self) -> Option<String> {
+        self.problem.clone().or_else(|| Some(self.findings.first()?.problem.clone()))
     }
 
     /// Of a log that was verified, and was read up to a problem, or to its end.

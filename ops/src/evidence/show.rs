@@ -8,6 +8,9 @@ const SHOWN: usize = 20;
 
 /// The whole report.
 pub fn table(report: &Report) -> String {
+    if let (Some(_), Some(problem)) = (report.needs_epoch, &report.problem) {
+        return format!("not verified: {problem}\n");
+    }
     let mut text = match &report.log {
         None => String::new(),
         Some(log) => head(report, log),
@@ -87,4 +90,10 @@ pub(crate) fn findings_text(what: &str, findings: &[FindingLine], count: u64) ->
         text.push_str(&format!("and {rest} more\n"));
     }
     text
+}
+
+/// "epoch 0", or "epochs 0, 1".
+pub(crate) fn numbered(epochs: &[u32]) -> String {
+    let numbers: Vec<String> = epochs.iter().map(u32::to_string).collect();
+    format!("epoch{} {}", if epochs.len() == 1 { "" } else { "s" }, numbers.join(", "))
 }

@@ -22,15 +22,29 @@ pub(super) struct Target {
     resumed: Option<u64>,
     /// How many bytes the file may have.
     most: u64,
+    epoch: u32,
+    /// Whether the epoch has ended: then a member may give its copy of another member's log.
+    is_past: bool,
 }
 
 impl Target {
     /// Opens it, and finds where an earlier export has stopped.
     pub(super) fn open(trust: &Trust, options: &Options) -> Result<Self, Error> {
+        let epoch = options.epoch.unwrap_or(trust.view().epoch());
+        let is_past = epoch < trust.view().epoch();
         let Some(path) = &options.out else {
             let writer = Writer::new(BufWriter::new(Box::new(io::stdout()) as Box<dyn Write>));
             let most = options.room.unwrap_or(u64::MAX);
-            return Ok(Self { path: None, writer, file: None, header: None, resumed: None, most });
+            return Ok(Self {
+                path: None,
+                writer,
+                file: None,
+                header: None,
+                resumed: None,
+                most,
+                epoch,
+                is_past,
+            });
         };
         if path.symlink_metadata().is_ok() {
             return Err(Error::Exists { path: path.clone() });
@@ -69,24 +83,34 @@ impl Target {
         let most = options.room.map_or(u64::MAX, |room| position.bytes.saturating_add(room));
         let output = file.try_clone().map_err(failed)?;
         let writer = Writer::resume(BufWriter::new(Box::new(output) as Box<dyn Write>), position);
-        Ok(Self { path: Some((path.clone(), part)), writer, file: Some(file), header, resumed, most })
+        Ok(Self {
+            path: Some((path.clone(), part)),
+            writer,
+            file: Some(file),
+            header,
+            resumed,
+            most,
+            epoch,
+            is_past,
+        })
     }
 
-    /// Whose log was begun.
+    /// The only member that can continue what was begun, if there is one.
     pub(super) fn node(&self) -> Option<String> {
-        self.header.as_ref().map(|header| header.node.clone())
+        self.header.as_ref().filter(|_| !self.is_past).map(|header| header.node.clone())
     }
 
-    /// What to ask for.
-    pub(super) fn request(&self, options: &Options) -> ExportEvidenceRequest {
-        match &self.header {
+    /// What to ask for, and of which epoch.
+    pub(super) fn request(&self, options: &Options) -> (u32, ExportEvidenceRequest) {
+        let request = match &self.header {
             None => ExportEvidenceRequest { from_index: options.from, ..ExportEvidenceRequest::default() },
             Some(header) => {
                 let after_sequence = self.writer.position().sequence;
                 let from_index = header.log.size();
                 ExportEvidenceRequest { from_index, after_sequence, until_sequence: header.until }
             }
-        }
+        };
+        (self.epoch, request)
     }
 
     /// Takes the header that a stream begins with: to write it, or to see that the log is still the same one.
@@ -95,7 +119,12 @@ impl Target {
         let Ok(Record::Header(found)) = Record::parse(body) else {
             return Err(wrong("it does not begin with a header".into()));
         };
-        if found.cluster != trust.cluster() || found.node != node {
+        let lacks = |reason: String| Err(Error::Unreached { node: node.to_owned(), reason });
+        // Versions before 0.2.0 give the log of the epoch at their port, whichever was asked for.
+        if found.cluster == trust.cluster() && found.epoch != self.epoch {
+            return lacks(format!("it serves epoch {}, not {}", found.epoch, self.epoch));
+        }
+        if found.cluster != trust.cluster() || found.node != node && !self.is_past {
             let reason = format!("it is the log of {:?} in cluster {}", found.node, found.cluster);
             return Err(wrong(reason));
         }
@@ -104,6 +133,12 @@ impl Target {
             self.header = Some(found);
             return Ok(());
         };
+        if found.node != header.node {
+            return lacks(format!(
+                "it has the log of {:?}, and that of {:?} was begun",
+                found.node, header.node
+            ));
+        }
         let position = self.writer.position();
         if (found.sequence, &found.log, found.until) != (position.sequence, &position.log, header.until) {
             let expected = format!("what goes on behind entry {}", position.sequence);
@@ -167,7 +202,7 @@ impl Target {
 
     /// Ends the file, and gives it its name.
     pub(super) fn finish(self, node: String) -> Result<Exported, Error> {
-        let Self { path, writer, file, header, resumed, most: _ } = self;
+        let Self { path, writer, file, header, resumed, .. } = self;
         let at = path.as_ref().map_or_else(|| PathBuf::from("standard output"), |(_, part)| part.clone());
         let failed = |source| file_error(&at, source);
         let (sequence, size) = (writer.position().sequence, writer.position().log.size());
@@ -261,7 +296,7 @@ fn begun(file: &File) -> Option<Begun> {
     let header = reader.header().ok()?;
     let mut first = None;
     // Whatever it ends with, it goes on behind the last whole entry.
-    while let Ok(Some(record)) = reader.next() {
+    while let Ok(Some(record)) = reader.next_encoded() {
         if let Record::Entry(entry) = record {
             first.get_or_insert(entry.log_size);
         }
@@ -277,7 +312,12 @@ fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<
     if expected != found {
         return Err(other(format!("one of cluster {expected}"), format!("a log of cluster {found}")));
     }
-    if let Some(node) = options.node.as_ref().filter(|node| **node != header.node) {
+    let (newest, found) = (trust.view().epoch(), header.epoch);
+    let expected = options.epoch.unwrap_or(newest);
+    if expected != found {
+        return Err(other(format!("one of epoch {expected}"), format!("a log of epoch {found}")));
+    }
+    if let Some(node) = options.node.as_ref().filter(|node| **node != header.node && found == newest) {
         return Err(other(format!("the log of {node}"), format!("the log of {}", header.node)));
     }
     // It begins with the entry that has the leaf with that index.
@@ -304,7 +344,7 @@ mod tests {
     fn target(folder: &Path, room: Option<u64>) -> Target {
         let trust = trust("post");
         let out = Some(folder.join("n1.evidence"));
-        let options = Options { node: None, out, from: 0, room };
+        let options = Options { node: None, epoch: None, out, from: 0, room };
         let mut target = Target::open(&trust, &options).unwrap();
         let header = Header {
             cluster: trust.cluster(),

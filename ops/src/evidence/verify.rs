@@ -1,18 +1,36 @@
-//! Verifying an exported log.
+//! Verifying an exported log: one thread reads it and cuts it into sections, which are verified on all cores.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
-use fairpost_proto::evidence_log::{Reader, Tokens, Verifier};
+use fairpost_proto::evidence_log::{EncodedToken, End, Error, Header, Reader, Record, Tokens, Verifier};
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::merkle::Frontier;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
+use super::parallel;
 use super::report::Report;
+use super::spill::Spill;
 use crate::operator::now;
 
 /// How many bytes of a file are read at once.
 const BUFFER: usize = 256 * 1024;
+
+/// What bounds the memory of a verification.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// A section ends with the entry that takes it past so many bytes.
+    pub(crate) section: u64,
+    /// So many leaves are remembered in memory, and more in a temporary file.
+    pub(crate) leaves: usize,
+}
+
+impl Limits {
+    /// About 500 exchanges, whose tokens are one batch; and 12 MB.
+    pub(crate) const DEFAULT: Self = Self { section: 1 << 20, leaves: 1 << 18 };
+}
 
 /// The file of this name, or standard input if it is `-`.
 ///
@@ -33,31 +51,215 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
 ///
 /// If it can't be read. All that is wrong with what was read is in the report.
 pub fn verify(input: impl Read, trust: &Trust, progress: &dyn Fn(u64, u64)) -> io::Result<Report> {
-    use fairpost_proto::evidence_log::Error;
+    verify_observed(input, trust, Limits::DEFAULT, progress, &mut |_| ())
+}
+
+/// As [`verify`]; `observe` is called with the log as it is after the header and after each entry.
+pub(crate) fn verify_observed(
+    input: impl Read,
+    trust: &Trust,
+    limits: Limits,
+    progress: &dyn Fn(u64, u64),
+    observe: &mut dyn FnMut(&Frontier),
+) -> io::Result<Report> {
     let mut reader = Reader::new(input);
     let header = match reader.header() {
         Ok(header) => header,
         Err(Error::Io(error)) => return Err(error),
         Err(other) => return Ok(Report::unreadable(trust, other.to_string())),
     };
+    observe(&header.log);
     let all = header.size.saturating_sub(header.log.size());
-    let mut verifier = match Verifier::new(header, trust, 0) {
+    let mut verifier = match Verifier::new(header.clone(), trust, 0) {
         Ok(verifier) => verifier,
-        Err(problem) => return Ok(Report::unreadable(trust, problem)),
-    };
-    let mut tokens = Tokens::new(trust.cluster(), trust.public_key());
-    let problem = loop {
-        match reader.next() {
-            Ok(Some(record)) => verifier.take(record, &mut tokens),
-            Ok(None) => break None,
-            Err(Error::Io(error)) => return Err(error),
-            Err(other) => break Some(other.to_string()),
+        Err(problem) => {
+            let is_newer = header.cluster == trust.cluster() && header.epoch > trust.view().epoch();
+            let needs_epoch = is_newer.then_some(header.epoch);
+            return Ok(Report { needs_epoch, ..Report::unreadable(trust, problem) });
         }
-        if tokens.is_due() {
-            tokens.verify(&mut OsRng).iter().for_each(|refused| verifier.refuse(refused));
+    };
+    let (time, bytes) = (Timestamp::EPOCH, limits.section);
+    let mut sections = Sections { reader, header, time, bytes, observe, end: None, is_done: false };
+    let mut spill = Spill::new(limits.leaves);
+    let read = parallel::in_order(
+        sections.by_ref(),
+        |section| section.verify(trust),
+        |(section, failure)| {
+            section.into_iter().for_each(|section| verifier.append(section));
+            spill.extend(verifier.take_seen())?;
             progress(verifier.counts().leaves, all);
+            failure.map_or(Ok(()), Err)
+        },
+    );
+    let problem = match (read, sections.end) {
+        (Err(Error::Io(error)), _) => return Err(error),
+        (Err(other), _) => Some(other.to_string()),
+        (Ok(()), end) => {
+            let mut no_tokens = Tokens::new(trust.cluster(), trust.public_key());
+            end.into_iter().for_each(|end| verifier.take(Record::End(end), &mut no_tokens));
+            None
         }
     };
-    tokens.verify(&mut OsRng).iter().for_each(|refused| verifier.refuse(refused));
+    spill.drain(|leaves| verifier.check_once(leaves))?;
     Ok(Report::new(trust, &verifier.finish(now()), problem))
+}
+
+/// Whole entries that follow one another.
+struct Section {
+    /// Says where the section begins.
+    header: Header,
+    /// Of the entry before it.
+    time: Timestamp,
+    /// With the number and the offset of each in the file.
+    records: Vec<(u64, u64, Record<EncodedToken>)>,
+    /// Why the file can't be read beyond these records.
+    failure: Option<Error>,
+}
+
+impl Section {
+    fn verify(self, trust: &Trust) -> (Option<Verifier<'_>>, Option<Error>) {
+        let Self { header, time, records, mut failure } = self;
+        // The same header has passed for the whole log.
+        let Ok(verifier) = Verifier::new(header, trust, 0) else { return (None, failure) };
+        let (mut verifier, mut tokens) =
+            (verifier.after(time), Tokens::new(trust.cluster(), trust.public_key()));
+        for (record, at, encoded) in records {
+            match encoded.decode() {
+                Ok(decoded) => verifier.take(decoded, &mut tokens),
+                Err(problem) => {
+                    failure = Some(Error::At { record, at, problem });
+                    break;
+                }
+            }
+        }
+        tokens.verify(&mut OsRng).iter().for_each(|refused| verifier.refuse(refused));
+        (Some(verifier), failure)
+    }
+}
+
+struct Sections<'o, R> {
+    reader: Reader<R>,
+    header: Header,
+    time: Timestamp,
+    bytes: u64,
+    observe: &'o mut dyn FnMut(&Frontier),
+    end: Option<End>,
+    is_done: bool,
+}
+
+impl<R: Read> Iterator for Sections<'_, R> {
+    type Item = Section;
+
+    fn next(&mut self) -> Option<Section> {
+        if self.is_done {
+            return None;
+        }
+        let start = self.reader.position();
+        let full = start.bytes.saturating_add(self.bytes);
+        let header = Header { sequence: start.sequence, log: start.log.clone(), ..self.header.clone() };
+        let mut section = Section { header, time: self.time, records: Vec::new(), failure: None };
+        while !self.is_done {
+            let (number, at) = (self.reader.position().records + 1, self.reader.position().bytes);
+            match self.reader.next_encoded() {
+                Ok(Some(Record::End(end))) => self.end = Some(end),
+                Ok(Some(record)) => {
+                    if let Record::Entry(entry) = &record {
+                        self.time = entry.time;
+                    }
+                    section.records.push((number, at, record));
+                }
+                Ok(None) => self.is_done = true,
+                Err(error) => (section.failure, self.is_done) = (Some(error), true),
+            }
+            let position = self.reader.position();
+            if position.is_whole() {
+                (self.observe)(&position.log);
+                if position.bytes >= full {
+                    break;
+                }
+            }
+        }
+        Some(section)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use fairpost_proto::evidence_log::Writer;
+    use serde_json::Value;
+
+    use super::*;
+
+    /// The vectors of this file, and the trust in their cluster.
+    pub(crate) fn vectors(file: &str) -> (Vec<Value>, Trust) {
+        let load = |file: &str| -> Vec<Value> {
+            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/vectors").join(file);
+            serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
+        };
+        (load(file), Trust::parse(&bytes(&load("trust.json")[0]["trust"])).unwrap())
+    }
+
+    pub(crate) fn bytes(field: &Value) -> Vec<u8> {
+        hex::decode(field.as_str().unwrap()).unwrap()
+    }
+
+    /// What one verifier says that takes all records itself.
+    fn sequential(log: &[u8], trust: &Trust) -> Report {
+        let mut reader = Reader::new(log);
+        let mut verifier = Verifier::new(reader.header().unwrap(), trust, 0).unwrap();
+        let mut tokens = Tokens::new(trust.cluster(), trust.public_key());
+        let problem = loop {
+            match reader.next() {
+                Ok(Some(record)) => verifier.take(record, &mut tokens),
+                ended => break ended.err().map(|error| error.to_string()),
+            }
+        };
+        tokens.verify(&mut OsRng).iter().for_each(|refused| verifier.refuse(refused));
+        Report::new(trust, &verifier.finish(now()), problem)
+    }
+
+    /// The log with each record changed, under a new end.
+    fn changed(log: &[u8], mut change: impl FnMut(&mut Record) -> Option<Vec<u8>>) -> Vec<u8> {
+        let (mut reader, mut writer) = (Reader::new(log), Writer::new(Vec::new()));
+        while let Some(mut record) = reader.next().unwrap().filter(|record| !matches!(record, Record::End(_)))
+        {
+            writer.put(&change(&mut record).unwrap_or_else(|| record.to_bytes())).unwrap();
+        }
+        writer.finish().unwrap()
+    }
+
+    #[test]
+    fn sections_and_spilling_change_no_report() {
+        let (vectors, trust) = vectors("evidence_log.json");
+        let mut logs: Vec<Vec<u8>> = vectors.iter().map(|vector| bytes(&vector["log"])).collect();
+        let time_goes_back = changed(&logs[0], |record| {
+            if let Record::Entry(entry) = record
+                && entry.leaves.is_empty()
+            {
+                entry.time = Timestamp::EPOCH;
+            }
+            None
+        });
+        let no_point = changed(&logs[0], |record| {
+            let Record::Kept(kept) = record else { return None };
+            let (mut bytes, token) = (kept.to_bytes(), kept.token.filter(|_| kept.index == 4)?.to_bytes());
+            let at = bytes.windows(token.len()).position(|window| window == token)?;
+            bytes[at] = 0;
+            Some(bytes)
+        });
+        for spoiled in [time_goes_back, no_point] {
+            assert!(!sequential(&spoiled, &trust).valid);
+            logs.push(spoiled);
+        }
+        assert!(sequential(&logs[0], &trust).valid);
+        for (place, log) in logs.iter().enumerate() {
+            for limits in
+                [Limits::DEFAULT, Limits { section: 1, leaves: 0 }, Limits { section: 1, leaves: 3 }]
+            {
+                let report =
+                    verify_observed(log.as_slice(), &trust, limits, &|_, _| (), &mut |_| ()).unwrap();
+                assert_eq!(report, sequential(log, &trust), "log {place}");
+            }
+        }
+    }
 }

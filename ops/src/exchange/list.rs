@@ -40,6 +40,8 @@ pub struct Listed {
     pub cluster: String,
     /// Whose ledger it is.
     pub node: String,
+    /// The epoch of that ledger. Past epochs are not listed.
+    pub epoch: u32,
     /// The exchanges, in the order of the evidence log.
     pub exchanges: Vec<Line>,
     /// Where to go on; null at the end.
@@ -127,6 +129,7 @@ pub async fn list(cluster: &Cluster, list: &List) -> Result<Listed, (String, boo
                     version: VERSION,
                     cluster: view.cluster().to_string(),
                     node: member.name.clone(),
+                    epoch: view.epoch(),
                     exchanges,
                     cursor: (!cursor.is_empty()).then(|| hex::encode(&cursor)),
                 });

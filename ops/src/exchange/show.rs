@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::{VERSION, stage, verdict};
 use crate::blame::{Unreached, answers, printable, unreached};
 use crate::cluster::{Cluster, Said, Stranger};
+use crate::evidence::Holders;
 
 /// Serialised, the JSON form of `fairpostctl exchange show`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -22,6 +23,10 @@ pub struct Show {
     pub exchange: String,
     /// The verdict that the nodes which have one agree on; null if there is none, or they differ.
     pub verdict: Option<&'static str>,
+    /// The epoch that has it; null if no node says so.
+    pub epoch: Option<u32>,
+    /// Past epochs that no node which answered could search.
+    pub missing_epochs: Vec<u32>,
     /// Whether some node has the token.
     pub decided: bool,
     /// Why it is not, in words; null if it is, or no node knows of it.
@@ -103,6 +108,8 @@ pub enum Outcome {
     Partly,
     /// Nobody who answered knows of it.
     NotFound,
+    /// The same, but some epochs could not be searched.
+    NotSearched,
     /// Nobody answered.
     Unreached,
 }
@@ -113,7 +120,7 @@ impl Outcome {
         match self {
             Self::Found => 0,
             Self::NotFound => 1,
-            Self::Partly => 2,
+            Self::Partly | Self::NotSearched => 2,
             Self::Unreached => 75,
         }
     }
@@ -125,21 +132,66 @@ impl Outcome {
 ///
 /// If they refuse the operator's key.
 pub async fn show(cluster: &Cluster, exchange: &ExchangeId, addresses: bool) -> Result<Show, Stranger> {
+    let mut said = ask(cluster, exchange, addresses).await?;
+    let newest = cluster.view().epoch();
+    if newest == 0 || answers(&said).any(|(_, details)| details.stage() > ExchangeStage::Unknown) {
+        return Ok(Show::new(cluster.view(), exchange, &said));
+    }
+    // Versions before 0.2.0 search only their own epoch, and don't say so.
+    let holders = Holders::ask(cluster).await?;
+    for (node, answer) in &mut said {
+        if let Ok(details) = answer
+            && !holders.has_history(node)
+        {
+            details.missing_epochs = (0..newest).collect();
+        }
+    }
+    let mut show = Show::new(cluster.view(), exchange, &said);
+    // The servers of an epoch that no member holds may still run.
+    for former in show.missing_epochs.clone().into_iter().rev().filter_map(|epoch| cluster.at(epoch)) {
+        let epoch = former.view().epoch();
+        let said = ask(&former, exchange, addresses).await.unwrap_or_default();
+        if answers(&said).any(|(_, details)| !details.rounds.is_empty()) {
+            show.missing_epochs.retain(|missing| *missing != epoch);
+            let found = Show::new(former.view(), exchange, &said);
+            return Ok(Show {
+                epoch: found.epoch.or(Some(epoch)),
+                missing_epochs: show.missing_epochs,
+                ..found
+            });
+        }
+    }
+    Ok(show)
+}
+
+async fn ask(
+    cluster: &Cluster,
+    exchange: &ExchangeId,
+    addresses: bool,
+) -> Result<Vec<Said<ExchangeDetails>>, Stranger> {
     let connect = |member: &Member| cluster.audit(member);
-    let said = cluster
+    cluster
         .each_with(connect, async |mut client| {
             let request = GetExchangeRequest { exchange: exchange.as_bytes().to_vec(), addresses };
             client.get_exchange(request).await.map(tonic::Response::into_inner)
         })
-        .await?;
-    Ok(Show::new(cluster.view(), exchange, &said))
+        .await
 }
 
 impl Show {
     /// What these answers amount to.
     pub fn new(view: &View, exchange: &ExchangeId, said: &[Said<ExchangeDetails>]) -> Self {
         let answers: Vec<(&str, &ExchangeDetails)> = answers(said).collect();
-        let differences = differences(&answers);
+        let epoch = answers.iter().filter_map(|(_, details)| details.epoch).max();
+        let is_unsearched =
+            |epoch: &u32| answers.iter().all(|(_, details)| details.missing_epochs.contains(epoch));
+        // A node that does not hold the epoch yet does not contradict those that do.
+        let could_know = |details: &ExchangeDetails| {
+            !details.rounds.is_empty() || epoch.is_none_or(|epoch| !details.missing_epochs.contains(&epoch))
+        };
+        let informed: Vec<_> = answers.iter().copied().filter(|(_, details)| could_know(details)).collect();
+        let differences = differences(&informed);
+        let named = answers.first().into_iter().flat_map(|(_, details)| &details.missing_epochs);
         let verdicts: BTreeSet<u32> =
             answers.iter().filter_map(|(_, it)| last(it)).map(|it| it.verdict).collect();
         let agreed = if verdicts.len() == 1 { verdicts.first().copied() } else { None };
@@ -149,6 +201,8 @@ impl Show {
             cluster: view.cluster().to_string(),
             exchange: exchange.to_string(),
             verdict: agreed.and_then(verdict),
+            epoch,
+            missing_epochs: named.copied().filter(is_unsearched).collect(),
             decided,
             why_undecided: if decided { None } else { why(view, &answers) },
             nodes: answers.iter().map(|(node, details)| NodeView::new(node, details)).collect(),
@@ -163,7 +217,7 @@ impl Show {
             return Outcome::Unreached;
         }
         if self.nodes.iter().all(|node| node.stage == "unknown") {
-            return Outcome::NotFound;
+            return if self.missing_epochs.is_empty() { Outcome::NotFound } else { Outcome::NotSearched };
         }
         if self.differences.is_empty() && self.unreached.is_empty() {
             Outcome::Found
@@ -186,7 +240,9 @@ fn differences(answers: &[(&str, &ExchangeDetails)]) -> Vec<String> {
     for (node, round) in with.iter().skip(1) {
         if round.round != reference.round {
             found.push(format!("{first} has round {}, and {node} round {}", reference.round, round.round));
-        } else if (&round.leaf, round.index) != (&reference.leaf, reference.index) {
+        } else if round.leaf != reference.leaf
+            || round.index != reference.index && is_logged(round, reference)
+        {
             found.push(format!(
                 "{first} has {} as leaf {}, and {node} has {} as leaf {}",
                 shown(reference.verdict),
@@ -209,6 +265,11 @@ fn differences(answers: &[(&str, &ExchangeDetails)]) -> Vec<String> {
         found.push(format!("there are tokens for {}", tokens.join(" and ")));
     }
     found
+}
+
+/// Whether both are in a log: a verdict record is in no entry, and has no index.
+const fn is_logged(one: &ExchangeRound, other: &ExchangeRound) -> bool {
+    one.sequence > 0 && other.sequence > 0
 }
 
 fn shown(code: u32) -> &'static str {

@@ -3,6 +3,7 @@
 use super::list::Listed;
 use super::show::{NodeView, Outcome, Show};
 use crate::blame::silent;
+use crate::evidence::numbered;
 use crate::table;
 
 /// One exchange, on all nodes.
@@ -10,6 +11,10 @@ pub fn show_table(show: &Show) -> String {
     let mut text = format!("exchange  {}\n", show.exchange);
     match show.outcome() {
         Outcome::Unreached => text.push_str("nobody answered\n"),
+        Outcome::NotSearched => text.push_str(&format!(
+            "found     not in the epochs that were searched, but {} could not be searched\n",
+            numbered(&show.missing_epochs)
+        )),
         Outcome::NotFound => text.push_str(&format!(
             "found     nowhere: {} of {} nodes answered, and none knows of it\n",
             show.nodes.len(),
@@ -32,6 +37,9 @@ fn found(show: &Show) -> String {
             (None, _) => "none that the nodes agree on".to_owned(),
         }
     );
+    if let Some(epoch) = show.epoch {
+        text.push_str(&format!("epoch     {epoch}\n"));
+    }
     if let Some(why) = &show.why_undecided {
         text.push_str(&format!("open      {why}\n"));
     }
@@ -117,7 +125,7 @@ fn lines(node: &NodeView) -> Vec<[String; 12]> {
 /// Exchanges of one node.
 pub fn list_table(listed: &Listed) -> String {
     if listed.exchanges.is_empty() {
-        return format!("{} has no such exchange\n", listed.node);
+        return format!("{} has no such exchange in epoch {}\n", listed.node, listed.epoch);
     }
     let mut rows = vec![["LEAF", "EXCHANGE", "VERDICT", "ROUND", "RECORDED", "STAGE"].map(str::to_owned)];
     rows.extend(listed.exchanges.iter().map(|line| {

@@ -127,3 +127,23 @@ fn what_a_node_says_steers_no_terminal() {
     let text = show_table(&shown([Some(sly), None, None, None]));
     assert!(!text.contains(|char: char| char.is_control() && char != '\n'), "{text:?}");
 }
+
+#[test]
+fn epochs_that_nobody_could_search_are_named() {
+    let show = |answers: [ExchangeDetails; 2]| {
+        let said: Vec<_> = names(&[1, 2]).into_iter().zip(answers.map(Ok)).collect();
+        Show::new(&view(), &ExchangeId::new([7; 32]), &said)
+    };
+    let lacking =
+        |epochs: &[u32]| ExchangeDetails { missing_epochs: epochs.to_vec(), ..ExchangeDetails::default() };
+    let lost = show([lacking(&[0, 1]), lacking(&[1])]);
+    assert_eq!((lost.outcome(), &lost.missing_epochs[..]), (Outcome::NotSearched, &[1][..]));
+    let text = show_table(&lost);
+    assert!(text.contains("epoch 1 could not be searched") && !text.contains("none knows"), "{text}");
+    assert_eq!(show([lacking(&[0]), lacking(&[1])]).outcome(), Outcome::NotFound);
+
+    // A newcomer that is still fetching is no contradiction, and a member that holds the epoch is.
+    let found = ExchangeDetails { epoch: Some(0), ..answer() };
+    assert_eq!(show([found.clone(), lacking(&[0])]).outcome(), Outcome::Found);
+    assert_eq!(show([found, lacking(&[1])]).outcome(), Outcome::Partly);
+}

@@ -1,5 +1,6 @@
 //! `fairpostctl audit`: the evidence logs of all nodes, verified and compared.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -11,35 +12,37 @@ use clap::Parser;
 use fairpost::interrupt;
 use fairpost_ops::audit::{self, Folder, Report, Source};
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::operator::Operator;
-use fairpost_ops::{blame, settings};
-use fairpost_proto::trust::Trust;
+use fairpost_ops::{blame, evidence, settings};
 
 use crate::Verb;
-use crate::shared::{AGAIN, Bar, Failure, Files, Output, block_on, json, runtime, tell};
+use crate::shared::{AGAIN, Bar, Failure, Files, Output, block_on, json, print, runtime, tell};
+use crate::verbs::backup::directory;
 
-/// Verify and compare the evidence logs of all nodes.
+/// Verify and compare the evidence logs of all nodes, in all epochs.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl audit --dir demo --proofs proofs --report audit.json\n  \
     fairpostctl audit --cluster demo/cluster.trust --evidence n1.evidence n2.evidence\n\n\
-    Exit codes: 0 all logs hold and agree, 1 error, 2 some could not be had or compared, or none was fetched, 4 a log \
-    does not hold, nodes contradict each other, or somebody is convicted, 64 wrong usage, 75 nobody answered, or interrupted.")]
+    Exit codes: 0 all logs hold and agree, 1 error, 2 some could not be had or compared, an epoch is missing, or none \
+    was fetched, 4 a log does not hold, nodes contradict each other, or somebody is convicted, 64 wrong usage, 75 nobody answered, or interrupted.")]
 pub(crate) struct Audit {
     #[command(flatten)]
     files: Files,
     /// How long to wait for a member's answer, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=300))]
     timeout: u64,
-    /// Audit these exported logs, offline, and ask no node: that takes no operator's key.
+    /// Audit these exported logs or files of a backup, offline, and ask no node: that takes no operator's key.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     evidence: Vec<PathBuf>,
+    /// Audit only this epoch [default: all].
+    #[arg(long, value_name = "NUMBER", conflicts_with = "evidence")]
+    epoch: Option<u32>,
     /// Keep the fetched logs in this folder, and go on there if an audit was interrupted [default: a temporary one].
-    #[arg(long, value_name = "DIR", conflicts_with = "evidence")]
+    #[arg(long, value_name = "DIR", value_parser = directory(), conflicts_with = "evidence")]
     keep: Option<PathBuf>,
     /// Write proofs of misconduct into this folder, for `fairpost verify`.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = directory())]
     proofs: Option<PathBuf>,
-    /// Write the report to this file as well, as JSON.
+    /// Write the report to this file as well, as JSON; - is standard output, instead of the table.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     #[command(flatten)]
@@ -51,28 +54,36 @@ impl Verb for Audit {
         let files = self.files.or_exported();
         let trust = settings::read_trust(&files.trust()?)?;
         let (mut report, folder) = if self.evidence.is_empty() {
-            let operator = files.operator().map_err(|_| {
+            files.operator().map_err(|_| {
                 Failure::usage("name the operator's key with --operator, or exported logs with --evidence")
             })?;
-            let (operator, patience) = (Operator::open(&operator)?, Duration::from_secs(self.timeout));
-            let cluster = Cluster { trust, operator, patience };
+            let cluster = files.open(Duration::from_secs(self.timeout))?;
             let folder = Folder::new(self.keep.as_deref())
                 .map_err(|error| anyhow!("a folder for the logs can't be made: {error}"))?;
-            (fetched(&cluster, &folder)?, Some(folder))
+            (fetched(&cluster, &folder, self.epoch)?, Some(folder))
         } else {
             let sources = self.evidence.iter().map(|path| {
                 let name = path.display().to_string();
                 Source { name, path: path.clone(), node: None }
             });
-            (compared(&trust, &sources.collect::<Vec<_>>())?, None)
+            let sources: Vec<Source> = sources.collect();
+            let beside = self.evidence.iter().filter_map(|path| path.parent());
+            let trust = BTreeSet::from_iter(beside)
+                .into_iter()
+                .fold(trust, |known, dir| evidence::newer_trust(&known, dir));
+            (with_bar(|progress| audit::audit(&trust, &sources, progress))?, None)
         };
         if let Some(folder) = &self.proofs {
             write_proofs(folder, &mut report)?;
         }
-        if let Some(path) = &self.report {
-            fs::write(path, json(&report)?).map_err(|error| anyhow!("{}: {error}", path.display()))?;
+        if self.report.as_deref() == Some(Path::new("-")) {
+            print(&json(&report)?)?;
+        } else {
+            if let Some(path) = &self.report {
+                fs::write(path, json(&report)?).map_err(|error| anyhow!("{}: {error}", path.display()))?;
+            }
+            self.output.show(&report, audit::table)?;
         }
-        self.output.show(&report, audit::table)?;
         if let Some(folder) = folder {
             folder.finish().map_err(|error| anyhow!("{}: {error}", folder.path().display()))?;
         }
@@ -81,31 +92,29 @@ impl Verb for Audit {
 }
 
 /// Audits the logs that the nodes have now, with what they blame each other for.
-fn fetched(cluster: &Cluster, folder: &Folder) -> anyhow::Result<Report> {
+fn fetched(cluster: &Cluster, folder: &Folder, epoch: Option<u32>) -> anyhow::Result<Report> {
     let bar = Bar::default();
     let draw = |what: &str, done: u64, all: u64| bar.draw(&format!("fetching {what}"), done, all);
-    let fetched = block_on(audit::fetch(cluster, folder.path(), &draw))?;
+    let fetched = block_on(audit::fetch(cluster, folder.path(), epoch, &draw))?;
     bar.clear();
     let fetched = fetched.map_err(|error| Failure::new(error.exit_code(), error))?;
     exit_when_interrupted(folder.temporary())?;
     let said = block_on(blame::ask(cluster, None))??;
     let proofs = block_on(blame::kept_proofs(cluster, &said))??;
-    let mut report = compared(&cluster.trust, &fetched.sources)?;
-    report.keeps(&fetched.kept);
-    report.lacks(fetched.missing);
+    let mut report = with_bar(|progress| audit::audit_fetched(&cluster.trust, &fetched, progress))?;
     report.blame(&cluster.trust, &said, &proofs);
     Ok(report)
 }
 
-fn compared(trust: &Trust, sources: &[Source]) -> Result<Report, audit::Error> {
+fn with_bar<T>(audit: impl FnOnce(&dyn Fn(u64)) -> T) -> T {
     let bar = Bar::default();
-    let report = audit::audit(trust, sources, &|done| bar.draw("verifying", done, 0));
+    let report = audit(&|done| bar.draw("verifying", done, 0));
     bar.clear();
     report
 }
 
 /// Whoever has listened for an interrupt must go on to do so: it ends the process no more by itself. Removes this folder.
-fn exit_when_interrupted(folder: Option<&Path>) -> io::Result<()> {
+pub(super) fn exit_when_interrupted(folder: Option<&Path>) -> io::Result<()> {
     let (folder, runtime) = (folder.map(Path::to_owned), runtime()?);
     std::thread::spawn(move || {
         if runtime.block_on(interrupt::wait()).is_ok() {

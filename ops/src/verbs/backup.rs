@@ -4,51 +4,59 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_ops::backup::{self, Restored, Saved};
-use fairpost_ops::cluster::{Cluster, latest_trust};
-use fairpost_ops::settings;
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use fairpost_ops::backup::{self, Restored, Saver};
+use fairpost_ops::cluster::Cluster;
+use fairpost_ops::{member, settings};
 
 use crate::Verb;
-use crate::shared::{Bar, Failure, INVALID, Output, WhichCluster, block_on, print};
+use crate::shared::{Bar, DEGRADED, ERROR, Failure, INVALID, Output, WhichCluster, block_on, print, tell};
+use crate::verbs::audit::exit_when_interrupted;
 
 /// Backups of the cluster's evidence: what was decided, with all that proves it. No key, share or other secret is in them.
 #[derive(Debug, Parser)]
 pub(crate) enum Backup {
-    /// Save what the cluster has decided since the last time, while it serves on.
+    /// Save what the cluster has decided in all epochs and the directory does not have yet, while it serves on.
     #[command(
         after_help = "Example:\n  fairpostctl backup save --cluster cluster.trust --operator ada.key /backup/post\n\n\
         The folder is made if it is not there. What persons signed is in it: keep it as you keep personal data, and begin a new folder when the time to keep that is \
         over.\n\n\
-        Exit codes: 0 saved, or nothing is new, 1 error, 64 wrong usage, 75 interrupted, or no server answers: run it again."
+        Exit codes: 0 saved, or nothing is new, 1 error, 2 an epoch is incomplete and all the rest was saved, \
+        64 wrong usage, 75 interrupted, or no server answers: run it again."
     )]
     Save {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// The server to save from [default: the first that answers].
+        /// The server to save from, for every epoch that it has [default: the first that answers; for a past epoch
+        /// the one with the most verdicts].
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
-        /// The epoch to save, by its servers [default: the newest, and all before it that have not retired].
+        /// Save only this epoch [default: all].
         #[arg(long, value_name = "NUMBER")]
         epoch: Option<u32>,
         /// The backup's folder.
+        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
     /// List what is in a backup, without checking it.
     #[command(after_help = "Example:\n  fairpostctl backup inspect /backup/post")]
     Inspect {
         /// The backup's folder.
+        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
     /// Verify a backup, offline: signatures, votes and tokens, and that nothing is missing.
     #[command(after_help = "Example:\n  fairpostctl backup verify --cluster cluster.trust /backup/post\n\n\
-        Exit codes: 0 all of it holds, 1 error, 4 something does not, 64 wrong usage.")]
+        Exit codes: 0 all of it is valid and complete, 1 error, 2 an epoch is missing or ends early, 4 something is \
+        not valid, 64 wrong usage.")]
     Verify {
-        /// The cluster's trust file, from a source that you trust.
+        /// The cluster's trust file, from a source that you trust. The backup's own is used if it extends this one.
         #[arg(long, value_name = "FILE", env = "FAIRPOSTCTL_CLUSTER")]
         cluster: PathBuf,
         #[command(flatten)]
         output: Output,
         /// The backup's folder.
+        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
     /// Have a server answer for what earlier epochs decided, whose servers are lost. For servers that still run there is `fairpostctl node retire`.
@@ -62,6 +70,7 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
         /// The backup's folder.
+        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
 }
@@ -72,28 +81,11 @@ impl Verb for Backup {
         let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
         match self {
             Self::Save { cluster, node, epoch, folder } => {
-                let mut cluster = cluster.open()?;
-                // A nightly job outlives its trust file.
-                cluster.trust = block_on(latest_trust(cluster.trust))??;
-                let epochs = if let Some(epoch) = epoch {
-                    vec![epoch]
-                } else {
-                    (0..=cluster.view().epoch()).rev().collect()
-                };
-                let mut done = Ok(());
-                for (place, epoch) in epochs.into_iter().enumerate() {
-                    let cluster = cluster
-                        .at(epoch)
-                        .ok_or_else(|| Failure::usage(format!("there is no epoch {epoch} yet")))?;
-                    // Earlier epochs may have had other members.
-                    let node = node
-                        .clone()
-                        .filter(|node| place == 0 || cluster.view().member_by_name(node).is_some());
-                    done = done.and(save(&cluster, &folder, node, &bar));
-                }
-                done?;
+                let cluster = cluster.open()?;
+                exit_when_interrupted(None)?;
+                return block_on(Box::pin(save(&cluster, &folder, node.as_deref(), epoch, &bar)))?;
             }
-            Self::Inspect { folder } => print(&backup::listed(&backup::parts(&folder)?))?,
+            Self::Inspect { folder } => print(&backup::listed(&folder)?)?,
             Self::Verify { cluster, output, folder } => {
                 let report = backup::verify(&folder, &settings::read_trust(&cluster)?, &draw);
                 bar.clear();
@@ -101,6 +93,9 @@ impl Verb for Backup {
                 output.show(&report, backup::table)?;
                 if !report.valid {
                     return Ok(INVALID.into());
+                }
+                if !report.complete {
+                    return Ok(DEGRADED.into());
                 }
             }
             Self::Restore { config, folder } => {
@@ -113,27 +108,52 @@ impl Verb for Backup {
     }
 }
 
-fn save(cluster: &Cluster, folder: &Path, node: Option<String>, bar: &Bar) -> anyhow::Result<()> {
-    let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
-    let (saved, epoch) =
-        (block_on(Box::pin(backup::save(cluster, folder, node, &draw)))?, cluster.view().epoch());
-    bar.clear();
-    let saved = saved.map_err(|error| match &error {
-        backup::Error::Export(export) => {
-            Failure::new(export.exit_code(), format!("epoch {epoch}: {error}")).into()
+/// Parses the name of a directory. `-` stands for a stream everywhere else, and must not become a directory here.
+pub(super) fn directory() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| {
+        if path == Path::new("-") {
+            Err("a directory can't be a stream; for one of that name write ./-")
+        } else {
+            Ok(path)
         }
-        _ => anyhow::Error::from(error),
-    })?;
-    let Saved { node, size, new, part, bytes } = saved;
-    Ok(print(&match part {
-        None => format!("nothing is new: all {size} leaves of epoch {epoch} are there\n"),
-        Some(part) => {
-            format!(
-                "{}: {new} new leaves of epoch {epoch} from {node}, {size} in all; {bytes} bytes\n",
-                part.display()
-            )
+    })
+}
+
+/// Saves one epoch, or all: the newest first, and the others even if one fails.
+async fn save(
+    cluster: &Cluster,
+    folder: &Path,
+    node: Option<&str>,
+    only: Option<u32>,
+    bar: &Bar,
+) -> anyhow::Result<ExitCode> {
+    let code = |error: &backup::Error| {
+        if let backup::Error::Export(error) = error { error.exit_code() } else { ERROR }
+    };
+    let last = only.unwrap_or(cluster.view().epoch());
+    let view =
+        cluster.trust.view_of(last).ok_or_else(|| Failure::usage(format!("there is no epoch {last} yet")))?;
+    if let Some(name) = node.filter(|name| view.member_by_name(name).is_none()) {
+        member::find(cluster.view(), name).map_err(Failure::usage)?;
+    }
+    let saver =
+        Saver::open(cluster, folder, node).await.map_err(|error| Failure::new(code(&error), error))?;
+    let (mut failed, mut is_complete) = (None, true);
+    for epoch in (only.unwrap_or(0)..=last).rev() {
+        let saved = Box::pin(saver.save(epoch, &|what, done, all| bar.draw(what, done, all))).await;
+        bar.clear();
+        match saved {
+            Ok(saved) => {
+                is_complete &= saved.gap.is_none();
+                print(&backup::saved_lines(epoch, &saved))?;
+            }
+            Err(error) => {
+                tell(format!("epoch {epoch}: {error}"));
+                failed = failed.or(Some(code(&error)));
+            }
         }
-    })?)
+    }
+    Ok(failed.unwrap_or(if is_complete { 0 } else { DEGRADED }).into())
 }
 
 /// What a server has taken in, for people.

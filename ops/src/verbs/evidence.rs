@@ -10,7 +10,7 @@ use fairpost_ops::evidence::{self, Error, Options};
 use fairpost_ops::settings;
 
 use crate::Verb;
-use crate::shared::{Bar, Failure, INVALID, Output, WhichCluster, block_on};
+use crate::shared::{Bar, DEGRADED, Failure, INVALID, Output, WhichCluster, block_on};
 
 /// A node's evidence log: take it to a file, and verify it there.
 #[derive(Debug, Parser)]
@@ -27,6 +27,9 @@ pub(crate) enum Evidence {
         /// The node [default: the first that answers].
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
+        /// The epoch whose log it is [default: the newest].
+        #[arg(long, value_name = "NUMBER")]
+        epoch: Option<u32>,
         /// The file to write; - is standard output.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
@@ -37,7 +40,8 @@ pub(crate) enum Evidence {
     /// Verify an exported evidence log, offline.
     #[command(
         after_help = "Example:\n  fairpostctl evidence verify n2.evidence --cluster demo/cluster.trust\n\n\
-        Exit codes: 0 nothing in it is wrong, 1 error, 4 something is, 64 wrong usage."
+        Exit codes: 0 nothing in it is wrong, 1 error, 2 not verified: the trust file is older than the log, 4 \
+        something is wrong, 64 wrong usage."
     )]
     Verify {
         /// The file; - is standard input.
@@ -54,13 +58,13 @@ impl Verb for Evidence {
     fn run(self) -> anyhow::Result<ExitCode> {
         let bar = Bar::default();
         match self {
-            Self::Export { cluster, node, out, from } => {
+            Self::Export { cluster, node, epoch, out, from } => {
                 let cluster = cluster.open()?;
                 let out = Some(out).filter(|path| path != Path::new("-"));
-                let options = Options { node, out, from, room: None };
+                let options = Options { node, epoch, out, from, room: None };
                 let draw =
                     |node: &str, done: u64, all: u64| bar.draw(&format!("exporting {node}"), done, all);
-                let exported = block_on(evidence::export(&cluster, &options, &draw))?;
+                let exported = block_on(Box::pin(evidence::export(&cluster, &options, &draw)))?;
                 bar.clear();
                 let done = match exported {
                     // Whoever closed the pipe, as `head` does, has seen enough.
@@ -75,23 +79,29 @@ impl Verb for Evidence {
                     done.resumed.map(|size| format!(", of which {size} were there")).unwrap_or_default();
                 let _ = writeln!(
                     io::stderr(),
-                    "{}: {} leaves{resumed}, up to entry {}; {} bytes",
+                    "{}: {} leaves{resumed}, up to entry {} of epoch {}; {} bytes",
                     done.node,
                     done.size,
                     done.sequence,
+                    epoch.unwrap_or(cluster.view().epoch()),
                     done.bytes
                 );
                 Ok(ExitCode::SUCCESS)
             }
             Self::Verify { file, cluster, output } => {
-                let trust = settings::read_trust(&cluster)?;
+                let beside = file.parent().unwrap_or(Path::new("."));
+                let trust = evidence::newer_trust(&settings::read_trust(&cluster)?, beside);
                 let failed = |error: io::Error| anyhow!("{}: {error}", file.display());
                 let input = evidence::open(&file).map_err(failed)?;
                 let report = evidence::verify(input, &trust, &|done, all| bar.draw("verifying", done, all));
                 bar.clear();
                 let report = report.map_err(failed)?;
                 output.show(&report, evidence::table)?;
-                Ok(if report.valid { ExitCode::SUCCESS } else { INVALID.into() })
+                Ok(match (report.valid, report.needs_epoch) {
+                    (true, _) => ExitCode::SUCCESS,
+                    (false, Some(_)) => DEGRADED.into(),
+                    (false, None) => INVALID.into(),
+                })
             }
         }
     }

@@ -14,9 +14,10 @@ use crate::shared::{AGAIN, ERROR, Failure, Output, USAGE, WhichCluster, block_on
 /// Exchanges, as the nodes have them.
 #[derive(Debug, Parser)]
 pub(crate) enum Exchange {
-    /// Ask every member what it has of one exchange.
+    /// Ask every member what it has of one exchange, in any epoch.
     #[command(after_help = "Example:\n  fairpostctl exchange show --dir demo 3b0c…e1\n\n\
-        Exit codes: 0 all that answered agree, 1 error or not found, 2 nodes differ or are silent, 64 wrong usage, \
+        Exit codes: 0 all that answered agree, 1 error or not found, 2 nodes differ or are silent, or an epoch could not be \
+        searched, 64 wrong usage, \
         75 nobody answered.")]
     Show {
         #[command(flatten)]
@@ -30,7 +31,7 @@ pub(crate) enum Exchange {
         #[command(flatten)]
         output: Output,
     },
-    /// List the exchanges in one node's ledger, in the order of its evidence log. An exchange that nobody has handed in
+    /// List the exchanges of the current epoch in one node's ledger, in the order of its evidence log. An exchange that nobody has handed in
     /// anything for is known to no node.
     #[command(after_help = "Example:\n  fairpostctl exchange list --dir demo --undecided --since 2h\n\n\
         Exit codes: 0 fine, 1 error, 64 wrong usage, 75 the node does not answer, or none does.")]
@@ -104,6 +105,13 @@ impl Verb for Exchange {
                     Failure::new(code, problem)
                 })?;
                 output.show(&listed, list_table)?;
+                if listed.epoch > 0 && output.is_for_people() {
+                    let epoch = listed.epoch;
+                    let _ = writeln!(
+                        io::stderr(),
+                        "this is epoch {epoch} only; `exchange show` searches all epochs"
+                    );
+                }
                 if let Some(cursor) = listed.cursor.filter(|_| output.is_for_people()) {
                     let _ = writeln!(io::stderr(), "there are more: --cursor {cursor}");
                 }

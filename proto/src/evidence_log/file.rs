@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use sha2::{Digest as _, Sha256};
 
-use super::{End, Error, Header, MAX_RECORD, Problem, Record};
+use super::{EncodedToken, End, Error, Header, MAX_RECORD, Problem, Record};
 use crate::cbor;
 use crate::ids::Digest;
 use crate::merkle::Frontier;
@@ -61,7 +61,7 @@ impl Position {
     }
 
     /// Goes on behind this record, if it belongs here.
-    fn take(&mut self, record: &Record, head: &[u8], body: &[u8]) -> Result<(), Problem> {
+    fn take<T>(&mut self, record: &Record<T>, head: &[u8], body: &[u8]) -> Result<(), Problem> {
         self.next = match (self.next, record) {
             (Next::Header, Record::Header(header)) => {
                 (self.sequence, self.log) = (header.sequence, header.log.clone());
@@ -148,6 +148,22 @@ impl<R: Read> Reader<R> {
     /// If it is none, does not belong here, or the file ends without an end.
     #[expect(clippy::should_implement_trait, reason = "an error ends it, and an iterator would go on")]
     pub fn next(&mut self) -> Result<Option<Record>, Error> {
+        self.read(Record::parse)
+    }
+
+    /// As [`next`](Self::next), without parsing tokens.
+    ///
+    /// # Errors
+    ///
+    /// As [`next`](Self::next).
+    pub fn next_encoded(&mut self) -> Result<Option<Record<EncodedToken>>, Error> {
+        self.read(Record::parse_encoded)
+    }
+
+    fn read<T>(
+        &mut self,
+        parse: fn(&[u8]) -> Result<Record<T>, Problem>,
+    ) -> Result<Option<Record<T>>, Error> {
         if self.position.next == Next::Nothing {
             return match self.fill(1)? {
                 0 => Ok(None),
@@ -155,7 +171,7 @@ impl<R: Read> Reader<R> {
             };
         }
         let head = self.head()?;
-        let record = Record::parse(&self.body).map_err(|problem| self.at(problem))?;
+        let record = parse(&self.body).map_err(|problem| self.at(problem))?;
         let taken = self.position.take(&record, &head, &self.body);
         taken.map_err(|problem| self.at(problem))?;
         if self.position.is_whole() {
@@ -240,13 +256,13 @@ impl<W: Write> Writer<W> {
         Self { output, position }
     }
 
-    /// Adds a record; gives it parsed.
+    /// Adds a record, and returns it parsed except for its token.
     ///
     /// # Errors
     ///
     /// If it is none, does not belong here, or can't be written.
-    pub fn put(&mut self, body: &[u8]) -> Result<Record, Error> {
-        let record = Record::parse(body).map_err(|problem| self.at(problem))?;
+    pub fn put(&mut self, body: &[u8]) -> Result<Record<EncodedToken>, Error> {
+        let record = Record::parse_encoded(body).map_err(|problem| self.at(problem))?;
         let framed = frame(body);
         let (head, rest) = framed.split_at(framed.len() - body.len());
         self.position.take(&record, head, rest).map_err(|problem| self.at(problem))?;

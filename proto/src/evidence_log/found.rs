@@ -82,6 +82,12 @@ impl Findings {
             self.first.push(Finding { check, mark, problem });
         }
     }
+
+    pub(super) fn append(&mut self, later: Self) {
+        self.count = self.count.saturating_add(later.count);
+        self.first.extend(later.first);
+        self.first.truncate(SHOWN);
+    }
 }
 
 /// How much was looked at.
@@ -116,6 +122,22 @@ pub struct Counts {
     pub later_rounds: u64,
     /// Exchanges whose last leaf has neither the votes of a quorum nor a token here.
     pub open: u64,
+}
+
+impl Counts {
+    /// Adds those of another section of the log. Exchanges are counted only at the end, over all sections.
+    pub(super) const fn add(&mut self, section: &Self) {
+        self.entries += section.entries;
+        self.leaves += section.leaves;
+        self.votes += section.votes;
+        self.certified += section.certified;
+        self.nros += section.nros;
+        self.evidence += section.evidence;
+        self.dropped += section.dropped;
+        self.tokens += section.tokens;
+        self.acknowledgements += section.acknowledgements;
+        self.later_rounds += section.later_rounds;
+    }
 }
 
 /// A log whose root a quorum has signed.

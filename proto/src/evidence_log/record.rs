@@ -11,7 +11,7 @@ use crate::quorum::Quorum;
 use crate::round::Acknowledgement;
 use crate::threshold::Token;
 use crate::vote::{self, Certificate, Vote};
-use crate::{merkle, terms};
+use crate::{merkle, terms, threshold};
 
 const ENTRY: u64 = 1;
 const KEPT: u64 = 2;
@@ -77,9 +77,12 @@ pub struct Entry {
     pub votes: Vec<Ballot>,
 }
 
+/// A token that is not parsed yet: parsing takes ten times as long as reading all else of a leaf.
+pub type EncodedToken = [u8; Token::SIZE];
+
 /// What the node keeps of one leaf.
 #[derive(Clone, Debug)]
-pub struct Kept {
+pub struct Kept<T = Token> {
     /// The leaf's index in the log.
     pub index: u64,
     /// The sender's NRO, as it came; none once it was dropped.
@@ -89,7 +92,7 @@ pub struct Kept {
     /// When the signed bytes were dropped.
     pub dropped: Option<Timestamp>,
     /// The token for the leaf's verdict, if the node has it.
-    pub token: Option<Token>,
+    pub token: Option<T>,
     /// Of a leaf of a later round: who has acknowledged its certificate.
     pub acknowledgements: Vec<Signed<Acknowledgement>>,
 }
@@ -128,13 +131,13 @@ pub struct End {
 
 /// Any record.
 #[derive(Clone, Debug)]
-pub enum Record {
+pub enum Record<T = Token> {
     /// The first.
     Header(Header),
     /// An entry.
     Entry(Entry),
     /// What is kept of a leaf.
-    Kept(Kept),
+    Kept(Kept<T>),
     /// The last.
     End(End),
 }
@@ -296,7 +299,9 @@ impl Kept {
         }
         .to_bytes()
     }
+}
 
+impl Kept<EncodedToken> {
     fn parse(map: &mut cbor::Map, reader: &mut Reader<'_>) -> Result<Self, Problem> {
         map.key(reader, 1)?;
         let index = reader.uint()?;
@@ -316,7 +321,11 @@ impl Kept {
             return Err(Problem::Statements { found });
         }
         map.key(reader, 5)?;
-        let token = reader.bytes_or_null()?.map(Token::parse).transpose()?;
+        let token = reader.bytes_or_null()?.map(|bytes| {
+            let (what, expected, found) = ("token", Token::SIZE, bytes.len());
+            EncodedToken::try_from(bytes).map_err(|_| threshold::Error::Length { what, expected, found })
+        });
+        let token = token.transpose()?;
         map.key(reader, 6)?;
         let count = reader.array("the acknowledgements", Quorum::MAX_SERVERS as u64)?;
         let acknowledgements =
@@ -376,6 +385,34 @@ impl Record {
     ///
     /// If it is none.
     pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
+        Record::parse_encoded(bytes)?.decode()
+    }
+}
+
+impl Record<EncodedToken> {
+    /// Parses the token, if it has one.
+    ///
+    /// # Errors
+    ///
+    /// If that is no point of the right group.
+    pub fn decode(self) -> Result<Record, Problem> {
+        Ok(match self {
+            Self::Header(header) => Record::Header(header),
+            Self::Entry(entry) => Record::Entry(entry),
+            Self::End(end) => Record::End(end),
+            Self::Kept(Kept { index, nro, evidence, dropped, token, acknowledgements }) => {
+                let token = token.map(|token| Token::parse(&token)).transpose()?;
+                Record::Kept(Kept { index, nro, evidence, dropped, token, acknowledgements })
+            }
+        })
+    }
+
+    /// As [`Record::parse`], but of a token only the length is checked.
+    ///
+    /// # Errors
+    ///
+    /// If it is no record.
+    pub fn parse_encoded(bytes: &[u8]) -> Result<Self, Problem> {
         if bytes.len() > MAX_RECORD {
             return Err(Problem::TooLarge { most: MAX_RECORD, found: bytes.len() as u64 });
         }
@@ -398,7 +435,9 @@ impl Record {
         reader.finish()?;
         Ok(record)
     }
+}
 
+impl<T> Record<T> {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Header(_) => "a header",

@@ -19,8 +19,8 @@
 //! # Guarantees
 //!
 //! Any change of any field of any record is found, unless what it says is true as well (`tests/promises/evidence_log.rs`:
-//! `no_changed_field_passes`). Memory: about 80 bytes for each leaf at the end, to see that no exchange is decided
-//! twice; and a bounded number of findings.
+//! `no_changed_field_passes`). Memory: 48 bytes for each leaf, to see that no exchange is decided twice, unless the
+//! caller takes them away ([`Verifier::take_seen`]); and a bounded number of findings.
 
 use std::collections::HashMap;
 
@@ -71,7 +71,11 @@ impl<'t> Verifier<'t> {
         }
         let view = trust.view_of(header.epoch).ok_or_else(|| {
             let newest = trust.view().epoch();
-            format!("it is of epoch {}, and the trust file knows views up to epoch {newest}", header.epoch)
+            format!(
+                "it is of epoch {}, and the trust file knows views up to epoch {newest}: get the newest trust file \
+                 with `fairpostctl change fetch`, or from an operator",
+                header.epoch
+            )
         })?;
         let (expected, found) = (view.digest(), header.view);
         if expected != found {
@@ -93,6 +97,27 @@ impl<'t> Verifier<'t> {
         Ok(Self { view, trust, log, verified, entry: None, seen: Vec::new(), dropped: None })
     }
 
+    /// For a section of a log, whose header says where the section begins: the entry before it has this time.
+    #[must_use]
+    pub const fn after(mut self, time: Timestamp) -> Self {
+        self.verified.time = time;
+        self
+    }
+
+    /// Continues as if it had taken the records of the next section itself. Its tokens must have been verified.
+    pub fn append(&mut self, section: Self) {
+        let (own, Verified { log, sequence, time, counts, vouched, findings, notes, .. }) =
+            (&mut self.verified, section.verified);
+        (own.log, own.sequence, own.time, own.vouched) = (log, sequence, time, vouched.or(own.vouched));
+        own.counts.add(&counts);
+        own.findings.append(findings);
+        own.notes.append(notes);
+        self.seen.extend(section.seen);
+        if section.dropped.map(|(when, _)| when) > self.dropped.map(|(when, _)| when) {
+            self.dropped = section.dropped;
+        }
+    }
+
     /// How much was looked at so far.
     pub const fn counts(&self) -> &Counts {
         &self.verified.counts
@@ -112,14 +137,17 @@ impl<'t> Verifier<'t> {
     /// Takes the news that a token is wrong.
     pub fn refuse(&mut self, refused: &Refused) {
         let Refused { index, exchange, verdict, .. } = *refused;
-        let place = index.checked_sub(self.verified.header.log.size());
-        let place = place.and_then(|place| usize::try_from(place).ok());
-        if let Some(seen) = place.and_then(|place| self.seen.get_mut(place)) {
+        if let Some(seen) = self.seen_at(index) {
             seen.token = false;
         }
         let mark = Mark { sequence: None, index: Some(index), exchange: Some(exchange) };
         let problem = format!("expected the cluster's token for {verdict}, found one that is not");
         self.verified.findings.add(Check::Token, mark, problem);
+    }
+
+    fn seen_at(&mut self, index: u64) -> Option<&mut Seen> {
+        let place = index.checked_sub(self.seen.first()?.index)?;
+        self.seen.get_mut(usize::try_from(place).ok()?)
     }
 
     pub(super) fn wrong(&mut self, check: Check, mark: Mark, problem: String) {
@@ -160,8 +188,10 @@ impl<'t> Verifier<'t> {
         self.verified.counts.entries += 1;
         self.verified.counts.leaves += entry.leaves.len() as u64;
         let certified = self.votes(&entry, &hashes, mark);
+        let first = size.saturating_sub(entry.leaves.len() as u64);
         let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| Seen {
             exchange: leaf.exchange,
+            index: first.saturating_add(place as u64),
             round: leaf.round,
             verdict: leaf.verdict,
             token: false,
@@ -279,8 +309,7 @@ impl<'t> Verifier<'t> {
                 self.wrong(Check::Acknowledgements, mark, problem);
             }
         }
-        let place = index.saturating_sub(self.verified.header.log.size());
-        if let Some(seen) = usize::try_from(place).ok().and_then(|place| self.seen.get_mut(place)) {
+        if let Some(seen) = self.seen_at(index) {
             (seen.token, seen.dropped) = (kept.token.is_some(), kept.nro.is_none());
         }
         if let Some(token) = kept.token {
@@ -354,7 +383,8 @@ impl<'t> Verifier<'t> {
     /// Says that nothing more comes, and that all tokens were verified. `now` is the time of whoever verifies: the log's maker could
     /// say that statements were dropped at any other.
     pub fn finish(mut self, now: Timestamp) -> Verified {
-        self.once();
+        let seen = self.take_seen();
+        self.check_once(seen);
         if let Some((when, mark)) = self.dropped
             && when > now.plus(self.view.parameters().skew)
         {
@@ -363,13 +393,6 @@ impl<'t> Verifier<'t> {
             );
             self.wrong(Check::Statements, mark, problem);
         }
-        let vouched = self.verified.vouched.map_or(0, |vouched| vouched.size);
-        let unproven = self
-            .seen
-            .iter()
-            .zip(self.verified.header.log.size()..)
-            .filter(|(seen, index)| seen.dropped && !seen.certified && !seen.token && *index >= vouched);
-        self.verified.counts.unproven = unproven.count() as u64;
         self.verified
     }
 }

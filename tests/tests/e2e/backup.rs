@@ -1,5 +1,7 @@
 //! Backups: saved while the cluster runs, and not believed when something is wrong with them.
 
+mod epochs;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -39,6 +41,21 @@ fn copy(from: &Path, to: &Path) {
     for file in fs::read_dir(from).unwrap() {
         let file = file.unwrap();
         fs::copy(file.path(), to.join(file.file_name())).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_dash_is_no_directory() {
+    for line in [
+        "backup save --dir nowhere -",
+        "backup inspect -",
+        "backup verify --cluster nowhere -",
+        "backup restore --config nowhere -",
+        "audit --dir nowhere --keep -",
+        "audit --dir nowhere --proofs -",
+    ] {
+        let refused = ctl(64, &line.split(' ').collect::<Vec<_>>()).await;
+        assert!(refused.contains("a directory can't be a stream"), "{line}: {refused}");
     }
 }
 

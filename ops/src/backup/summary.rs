@@ -1,0 +1,85 @@
+//! `EPOCH.json`: what a backup has of an epoch that has ended, so that a nightly run need not read it again. It is
+//! no evidence: without it the next run counts again.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use fairpost_api::v1::Holding;
+use fairpost_node::keys::public_file;
+use serde::{Deserialize, Serialize};
+
+use super::Error;
+
+/// How much a copy of an epoch has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Amount {
+    /// None without a log.
+    pub(super) log_size: Option<u64>,
+    /// Exchanges with a token in the log.
+    pub(super) verdicts: u64,
+    /// Those of them with a quorum certificate.
+    pub(super) proofs: u64,
+    /// Verdict records.
+    pub(super) records: u64,
+    /// Those of them with a quorum certificate.
+    pub(super) record_proofs: u64,
+}
+
+impl Amount {
+    /// What a member has at least: it does not say how its proofs are divided between log and records.
+    pub(super) fn of(holding: &Holding) -> Self {
+        let verdicts = holding.verdicts.saturating_sub(holding.records);
+        Self {
+            log_size: holding.has_log.then_some(holding.log_size),
+            verdicts,
+            proofs: holding.proofs.saturating_sub(holding.records),
+            records: holding.records,
+            record_proofs: holding.proofs.saturating_sub(verdicts),
+        }
+    }
+
+    pub(super) fn has_better_log(&self, other: &Self) -> bool {
+        self.log_size.is_some()
+            && (self.log_size > other.log_size
+                || self.verdicts > other.verdicts
+                || self.proofs > other.proofs)
+    }
+
+    pub(super) const fn has_better_records(&self, other: &Self) -> bool {
+        self.records > other.records || self.record_proofs > other.record_proofs
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Summary {
+    /// The size with which the log ended, if enough members have confirmed one.
+    pub(super) final_size: Option<u64>,
+    /// The files that were counted, with their sizes in bytes.
+    pub(super) files: BTreeMap<String, u64>,
+    /// What they have.
+    pub(super) saved: Amount,
+    /// What members said that they had when they were last downloaded from.
+    pub(super) fetched: BTreeMap<String, Amount>,
+}
+
+fn path(folder: &Path, epoch: u32) -> PathBuf {
+    folder.join(format!("{epoch:04}.json"))
+}
+
+impl Summary {
+    /// An empty one if there is none that can be read.
+    pub(super) fn read(folder: &Path, epoch: u32) -> Self {
+        let bytes = fs::read(path(folder, epoch)).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    pub(super) fn write(&self, folder: &Path, epoch: u32) -> Result<(), Error> {
+        if *self == Self::read(folder, epoch) {
+            return Ok(());
+        }
+        let path = path(folder, epoch);
+        let bytes = serde_json::to_vec_pretty(self).map_err(std::io::Error::from);
+        bytes.and_then(|bytes| public_file::write(&path, &bytes)).map_err(|source| Error::Io { path, source })
+    }
+}

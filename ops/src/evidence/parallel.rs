@@ -1,0 +1,31 @@
+//! Running jobs on all cores, with their results in order.
+
+use std::collections::VecDeque;
+use std::num::NonZero;
+use std::thread::{self, ScopedJoinHandle};
+
+/// Runs `work` for each job on a thread of its own, and passes the results to `merge` in the order of the jobs, until
+/// that fails. A job should take tens of milliseconds, beside which a thread costs nothing.
+pub(crate) fn in_order<T: Send, U: Send, E>(
+    jobs: impl Iterator<Item = T>,
+    work: impl Fn(T) -> U + Sync,
+    mut merge: impl FnMut(U) -> Result<(), E>,
+) -> Result<(), E> {
+    // Twice the cores, so that none is idle while the oldest job is awaited.
+    let window = 2 * thread::available_parallelism().map_or(1, NonZero::get);
+    let join =
+        |job: ScopedJoinHandle<'_, U>| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    let work = &work;
+    thread::scope(|scope| {
+        let mut running = VecDeque::new();
+        for job in jobs {
+            running.push_back(scope.spawn(move || work(job)));
+            if running.len() >= window
+                && let Some(oldest) = running.pop_front()
+            {
+                merge(join(oldest))?;
+            }
+        }
+        running.into_iter().try_for_each(|job| merge(join(job)))
+    })
+}

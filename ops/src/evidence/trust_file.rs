@@ -1,0 +1,31 @@
+//! The trust file that lies beside saved logs, so that they can be verified with any older one.
+
+use std::io;
+use std::path::Path;
+
+use fairpost_node::keys::public_file;
+use fairpost_proto::armor;
+use fairpost_proto::trust::Trust;
+
+use crate::settings;
+
+/// Its name.
+pub(crate) const TRUST: &str = "cluster.trust";
+
+/// The trust file in this directory if it extends `trust`, and else `trust`. Every view is signed by the cluster's key
+/// and names the one before, so the directory need not be trusted.
+pub fn newer_trust(trust: &Trust, directory: &Path) -> Trust {
+    let known = trust.view();
+    let extends =
+        |found: &Trust| found.view_of(known.epoch()).is_some_and(|view| view.digest() == known.digest());
+    settings::read_trust(&directory.join(TRUST)).ok().filter(extends).unwrap_or_else(|| trust.clone())
+}
+
+/// Writes `trust` into this directory, unless it has one that is as new.
+pub(crate) fn keep(trust: &Trust, directory: &Path) -> io::Result<()> {
+    let path = directory.join(TRUST);
+    if settings::read_trust(&path).is_ok_and(|found| found.view().epoch() >= trust.view().epoch()) {
+        return Ok(());
+    }
+    public_file::write(&path, armor::encode(armor::TRUST, &trust.to_bytes()).as_bytes())
+}

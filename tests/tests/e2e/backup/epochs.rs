@@ -1,0 +1,203 @@
+//! Backups, audits and searches after reconfigurations.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use fairpost_api::v1::HoldingState;
+use fairpost_node::config::Config;
+use fairpost_proto::evidence_log::{Reader, Record, Writer};
+use fairpost_proto::ids::{ExchangeId, Protocol};
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, has_proofs, open};
+use serde_json::{Value, json};
+
+use super::{HOUR, copy};
+use crate::audit::Desk;
+
+/// The trust file of the first day.
+const FIRST: &str = "--cluster @first.trust";
+const OPERATOR: &str = "--cluster @first.trust --operator %operator/operator.key";
+
+/// Decides so many mails in the newest epoch, waits until all members have their proofs, and returns the last.
+async fn decide(cluster: &Cluster, people: &People, mails: usize) -> ExchangeId {
+    let (client, mut last) = (cluster.client(0).unwrap(), None);
+    for _ in 0..mails {
+        let mut mail = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
+        open(&client, people, &mut mail).await.unwrap();
+        last = Some(mail.exchange());
+    }
+    for member in 0..4 {
+        has_proofs(cluster, member, mails).await.unwrap();
+    }
+    last.unwrap()
+}
+
+/// Applies a change, and waits until all members have archived all past epochs.
+async fn change(cluster: &mut Cluster, words: &[&str]) {
+    begun(&cluster.change(words).await.unwrap()).await;
+    for member in 0..4 {
+        let has_all = async || {
+            let epochs = cluster.status(member).await.ok()?.history?.epochs;
+            let archived = epochs.iter().filter(|holding| holding.state() == HoldingState::Archived);
+            (archived.count() == cluster.trust.view().epoch() as usize).then_some(())
+        };
+        eventually("all epochs on a member", has_all).await.unwrap();
+    }
+}
+
+/// A cluster in epoch 1, with a mail of epoch 0, which had three.
+async fn refreshed() -> (Cluster, People, Desk, ExchangeId) {
+    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let (people, desk) = (People::new(&cluster).unwrap(), Desk::new(&cluster));
+    fs::copy(cluster.path().join("cluster.trust"), desk.path("first.trust")).unwrap();
+    desk.expect(0, &format!("backup save {OPERATOR} @early")).await;
+    let exchange = decide(&cluster, &people, 3).await;
+    change(&mut cluster, &["key", "refresh"]).await;
+    (cluster, people, desk, exchange)
+}
+
+/// This key of each object in a list.
+fn each(list: &Value, key: &str) -> Value {
+    list.as_array().unwrap().iter().map(|item| item[key].clone()).collect()
+}
+
+fn names(directory: &Path) -> Vec<String> {
+    let mut names: Vec<_> = fs::read_dir(directory).unwrap().map(|file| file.unwrap().file_name()).collect();
+    names.sort();
+    names.into_iter().map(|name| name.into_string().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_backup_has_all_epochs() {
+    let (mut cluster, people, desk, exchange) = refreshed().await;
+    decide(&cluster, &people, 1).await;
+    let card = cluster.recruit("n5").await.unwrap().display().to_string();
+    change(&mut cluster, &["member", "replace", "n4", "--with", &card]).await;
+    cluster.kill(3).unwrap();
+
+    // The newcomer was a member of neither past epoch.
+    desk.expect(0, &format!("backup save {OPERATOR} --node n5 @new")).await;
+    let report = desk.json(0, &format!("backup verify {FIRST} @new")).await;
+    assert_eq!((each(&report["epochs"], "size"), &report["complete"]), (json!([3, 1, 0]), &json!(true)));
+    Box::pin(ended_epochs_are_saved_once(&desk)).await;
+    Box::pin(late_tokens_are_added(&desk)).await;
+    Box::pin(verify_names_what_is_missing(&desk)).await;
+    Box::pin(audit_covers_all_epochs(&desk)).await;
+
+    let shown = desk.json(0, &format!("exchange show {OPERATOR} {exchange}")).await;
+    assert_eq!((&shown["epoch"], &shown["verdict"]), (&json!(0), &json!("released")));
+    assert_eq!(desk.json(0, &format!("exchange list {OPERATOR}")).await["epoch"], 2);
+    desk.expect(0, &format!("evidence export {OPERATOR} --epoch 1 --out @one")).await;
+    desk.fails(64, &format!("evidence export {OPERATOR} --epoch 3 --out @three")).await;
+    assert_eq!(desk.json(0, "evidence verify @one --cluster %cluster.trust").await["log"]["epoch"], 1);
+    for line in [format!("evidence verify @one {FIRST}"), format!("audit {FIRST} --evidence @one")] {
+        let said = desk.expect(2, &line).await;
+        assert!(said.contains("fairpostctl change fetch") && !said.contains("NOT"), "{said}");
+    }
+}
+
+async fn ended_epochs_are_saved_once(desk: &Desk) {
+    copy(&desk.path("new"), &desk.path("nightly"));
+    // Whoever read this part would fail.
+    let part = desk.path("nightly/0000-000000000000.evidence");
+    let mut bytes = fs::read(&part).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&part, bytes).unwrap();
+    let said = desk.expect(0, &format!("backup save {OPERATOR} @nightly")).await;
+    assert_eq!(said.matches("nothing is new").count(), 3, "{said}");
+    assert_eq!(names(&desk.path("nightly")), names(&desk.path("new")));
+}
+
+async fn late_tokens_are_added(desk: &Desk) {
+    let name = "0000-000000000000.evidence";
+    fs::create_dir(desk.path("late")).unwrap();
+    let mut reader = Reader::new(File::open(desk.path("new").join(name)).unwrap());
+    let mut writer = Writer::new(File::create(desk.path("late").join(name)).unwrap());
+    while let Some(mut record) = reader.next().unwrap().filter(|record| !matches!(record, Record::End(_))) {
+        if let Record::Kept(kept) = &mut record {
+            kept.token = kept.token.filter(|_| kept.index != 1);
+        }
+        writer.put(&record.to_bytes()).unwrap();
+    }
+    writer.finish().unwrap();
+    desk.expect(0, &format!("backup save {OPERATOR} @late")).await;
+    let report = desk.json(0, &format!("backup verify {FIRST} @late")).await;
+    assert_eq!(each(&report["epochs"][0]["parts"], "from"), json!([0, 1]), "{report:#}");
+    let added = desk.json(0, &format!("evidence verify {FIRST} @late/0000-000000000001.evidence")).await;
+    assert_eq!(
+        added["checked"][5],
+        json!({"check": "token", "count": 2, "findings": 0, "what": added["checked"][5]["what"]})
+    );
+}
+
+async fn verify_names_what_is_missing(desk: &Desk) {
+    let gaps = async |directory: &str| {
+        let line = format!("backup verify --cluster %cluster.trust @{directory}");
+        let (report, text) = (desk.json(2, &line).await, desk.expect(2, &line).await);
+        assert!(text.contains("INCOMPLETE") && !text.contains("all of it holds"), "{text}");
+        assert_eq!((&report["valid"], &report["complete"]), (&json!(true), &json!(false)));
+        each(&report["incomplete_epochs"], "epoch")
+    };
+    // This one was saved before the first mail.
+    assert_eq!(gaps("early").await, json!([0, 1, 2]));
+    copy(&desk.path("new"), &desk.path("holed"));
+    fs::remove_file(desk.path("holed/0001-000000000000.evidence")).unwrap();
+    assert_eq!(gaps("holed").await, json!([1]));
+    for directory in ["early", "holed"] {
+        desk.expect(0, &format!("backup save {OPERATOR} @{directory}")).await;
+        let report = desk.json(0, &format!("backup verify {FIRST} @{directory}")).await;
+        assert_eq!(each(&report["epochs"], "size"), json!([3, 1, 0]));
+    }
+}
+
+async fn audit_covers_all_epochs(desk: &Desk) {
+    let report = desk.json(0, &format!("audit {OPERATOR} --keep @logs")).await;
+    let earlier = &report["earlier_epochs"];
+    assert_eq!((&report["epoch"], each(earlier, "epoch")), (&json!(2), json!([1, 0])));
+    assert_eq!(each(earlier, "compared_size"), json!([1, 3]));
+    assert_eq!(each(&earlier[1]["logs"], "name"), json!(["n1", "n2", "n3", "n5"]));
+    let said = desk.expect(0, &format!("audit {OPERATOR} --epoch 0")).await;
+    assert!(said.contains("up to size 3") && said.contains("(epoch 0; not audited: epochs 1, 2)"), "{said}");
+
+    // Files of several epochs are not compared with each other, and a fault in an old one counts.
+    let offline =
+        format!("audit {FIRST} --evidence @logs/n1.evidence @logs/n1@1.evidence @logs/n1@0.evidence");
+    assert_eq!(each(&desk.json(0, &offline).await["earlier_epochs"], "epoch"), json!([1, 0]));
+    let bytes = fs::read(desk.path("logs/n1@0.evidence")).unwrap();
+    fs::write(desk.path("logs/n1@0.evidence"), &bytes[..bytes.len() - 1]).unwrap();
+    desk.expect(4, &offline).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_epochs_are_named() {
+    let (mut cluster, people, desk, exchange) = refreshed().await;
+    decide(&cluster, &people, 1).await;
+    desk.expect(0, &format!("backup save {OPERATOR} @before")).await;
+    for member in 0..4 {
+        let data = Config::load(&cluster.nodes[member].config).unwrap().data;
+        eventually("the old ledger's removal", async || (!data.join("ledger").exists()).then_some(()))
+            .await
+            .unwrap();
+    }
+    for member in 0..4 {
+        cluster.stop(member).await.unwrap();
+        fs::remove_dir_all(Config::load(&cluster.nodes[member].config).unwrap().data.join("history"))
+            .unwrap();
+    }
+    (0..4).for_each(|member| cluster.launch(member).unwrap());
+    for member in 0..4 {
+        cluster.ready(member).await.unwrap();
+    }
+
+    let said = desk.expect(2, &format!("backup save {OPERATOR} @after")).await;
+    assert!(said.contains("epoch 0 is INCOMPLETE") && said.contains("1 new leaves of epoch 1"), "{said}");
+    for line in [format!("backup verify {FIRST} @after"), format!("audit {OPERATOR}")] {
+        assert_eq!(each(&desk.json(2, &line).await["incomplete_epochs"], "epoch"), json!([0]), "{line}");
+    }
+    let said = desk.expect(2, &format!("exchange show {OPERATOR} {exchange}")).await;
+    assert!(said.contains("epoch 0 could not be searched"), "{said}");
+    let refused = desk.fails(1, &format!("evidence export {OPERATOR} --epoch 0 --out @zero")).await;
+    assert!(refused.contains("look for it in a backup"), "{refused}");
+    // The directory that has the epoch stays complete.
+    desk.expect(0, &format!("backup save {OPERATOR} @before")).await;
+    desk.expect(0, &format!("backup verify {FIRST} @before")).await;
+}
