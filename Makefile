@@ -42,9 +42,10 @@ lint: setup
 # Alone on the machine, please. What is measured is what ships: the release profile.
 bench: setup
 	tools/setup bench
-	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example changes
+	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example changes --example history
 	tools/bench
 	$(TARGET)/release/examples/changes docs/performance.md
+	$(TARGET)/release/examples/history docs/performance.md
 
 docs: setup
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps

@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::{Context as _, ensure};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::release::{RELEASED, Release};
+use fairpost_tests::report::{median, profile, put_section};
 use fairpost_tests::{Cluster, People, Settings, begun, bytes_in, open, run};
 
 const HEADING: &str = "## Changes and backups\n";
@@ -22,8 +23,7 @@ async fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let page: PathBuf = arguments.next().context("usage: changes PAGE [EXCHANGES]")?.into();
     let exchanges = arguments.next().map_or(Ok(10_000), |number| number.parse())?;
-    let profile =
-        if std::env::current_exe()?.iter().any(|part| part == "release") { "release" } else { "dev" };
+    let profile = profile()?;
     let mut text = format!(
         "{HEADING}\n`cargo run -p fairpost-tests --example changes -- docs/performance.md` measures this, as `make bench` does for release. \
          Here: `{profile}` profile, {} cores; the medians of {TURNS} turns stand here. One client opens one mail after the other, \
@@ -45,7 +45,7 @@ async fn main() -> anyhow::Result<()> {
     text.push_str(&Box::pin(upgrades()).await?);
     text.push_str(&Box::pin(backups(exchanges)).await?);
     print!("{text}");
-    put(&page, &text)
+    put_section(&page, &text)
 }
 
 /// What `work` gives, and the most seconds between two verdicts meanwhile.
@@ -196,17 +196,4 @@ fn copied(from: &Path, to: &Path) -> anyhow::Result<f64> {
         File::open(to.join(file.file_name()))?.sync_all()?;
     }
     Ok(began.elapsed().as_secs_f64())
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or_default()
-}
-
-/// Puts the section before the page's last one, in the place of what it was.
-fn put(page: &Path, section: &str) -> anyhow::Result<()> {
-    let old = fs::read_to_string(page)?;
-    let (before, last) = old.rsplit_once("\n## ").context("the page has no section")?;
-    let before = before.split(HEADING).next().unwrap_or(before).trim_end();
-    Ok(fs::write(page, format!("{before}\n\n{section}\n## {last}"))?)
 }

@@ -13,6 +13,8 @@ use fairpost_proto::armor;
 use fairpost_proto::threshold::{self, KeyShare};
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
+use threshold_crypto::Fr;
+use threshold_crypto::poly::Poly;
 
 /// Gives the cluster that `fairpostctl init` prepared in this folder its trust file and its nodes their shares, as a key
 /// ceremony would.
@@ -37,4 +39,20 @@ pub fn key(folder: &Path) -> anyhow::Result<(Trust, Vec<KeyShare>)> {
     let message = genesis.message();
     let signed: Vec<_> = (0..).zip(&shares).map(|(index, share)| (index, share.sign(&message))).collect();
     Ok((Trust::new(genesis, threshold::combine(quorum.q(), &signed)?)?, shares))
+}
+
+/// The whole secret key of the cluster in this folder, from its members' share files: it makes a token with one
+/// signature instead of `q`.
+pub(crate) fn whole_key(folder: &Path, trust: &Trust) -> anyhow::Result<KeyShare> {
+    let mut points = Vec::new();
+    for (member, x) in trust.view().members().iter().zip(1_u64..).take(trust.view().quorum().q()) {
+        let config = Config::load(&folder.join(&member.name).join("fairpostd.toml"))?;
+        let text = std::fs::read_to_string(&config.share)?;
+        let share =
+            text.lines().find_map(|line| line.strip_prefix("share = ")).context("no share in clear")?;
+        let mut bytes = [0; 32];
+        hex::decode_to_slice(share.trim_matches('"'), &mut bytes)?;
+        points.push((x, Option::<Fr>::from(Fr::from_bytes_be(&bytes)).context("a share is no scalar")?));
+    }
+    Ok(KeyShare::from_bytes(&Poly::interpolate(points)?.evaluate(0_u64).to_bytes_be())?)
 }

@@ -3,8 +3,8 @@
 //!
 //! All is real: people with certificates of the cluster's CA, signatures, blocks, votes of a quorum, and the stores'
 //! own code. Signed by several threads, and put together without the checks that the ledger makes of each command; but
-//! every so many blocks go through [`ledger::apply`], which must come to the same. There are no tokens: they are made
-//! when somebody asks. Raft's log is empty: purged behind the ledger.
+//! every so many blocks go through [`ledger::apply`], which must come to the same. Tokens are made only on request
+//! ([`fill_with_tokens`]). Raft's log is empty: purged behind the ledger.
 
 use std::convert::Infallible;
 use std::fs;
@@ -30,6 +30,7 @@ use fairpost_proto::evidence::{Answer, Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::terms::{Address, Fields, Recipient, Sender, Terms};
+use fairpost_proto::threshold::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::Vote;
@@ -78,8 +79,18 @@ struct Member {
 /// Fills all nodes of the cluster that `fairpostctl init` made in this folder. None may be running or have run. A key is
 /// dealt if there is none yet.
 pub async fn fill(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
+    fill_all(cluster, filling, false).await
+}
+
+/// The same, and every exchange has its token.
+pub async fn fill_with_tokens(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
+    fill_all(cluster, filling, true).await
+}
+
+async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow::Result<Filled> {
     let trust = cluster.join("cluster.trust");
     let trust = if trust.exists() { fairpost::trust::load(&trust)? } else { dealer::deal(cluster)? };
+    let key = with_tokens.then(|| dealer::whole_key(cluster, &trust)).transpose()?;
     let mut members = Vec::new();
     for member in trust.view().members() {
         let config = Config::load(&cluster.join(&member.name).join("fairpostd.toml"))?;
@@ -103,7 +114,8 @@ pub async fn fill(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
     let mut state = State::empty();
     while (state.log.size() as usize) < filling.exchanges {
         let missing = filling.exchanges - state.log.size() as usize;
-        let signed = sign(&trust, &people, filling, missing.min(TOGETHER * filling.block))?;
+        let count = missing.min(TOGETHER * filling.block);
+        let signed = in_parallel(filling.threads, &vec![(); count], |()| command(&trust, &people))?;
         let mut blocks = Vec::new();
         for commands in signed.chunks(filling.block) {
             let applied = apply(trust.view(), &first.identity, &state, commands)?;
@@ -112,6 +124,12 @@ pub async fn fill(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
                 .commit(position(&state).into(), Some(membership(trust.view()).into()), Some(&applied))
                 .await?;
             blocks.push(applied.block);
+        }
+        if let Some(key) = &key {
+            let leaves: Vec<Leaf> = blocks.iter().flat_map(|block| block.leaves.iter().copied()).collect();
+            ledger
+                .put_tokens(&in_parallel(filling.threads, &leaves, |leaf| token(&trust, key, leaf))?)
+                .await?;
         }
         for witness in &witnesses {
             witness.vote(trust.view(), &members, &blocks).await?;
@@ -156,23 +174,30 @@ fn people(ca: &Path, filling: Filling) -> anyhow::Result<Vec<Identity>> {
     (0..filling.people.max(2)).map(person).collect()
 }
 
-/// Commands that release `count` exchanges.
-fn sign(trust: &Trust, people: &[Identity], filling: Filling, count: usize) -> anyhow::Result<Vec<Demand>> {
-    let threads = filling.threads.max(1);
-    let each = count.div_ceil(threads);
-    let share = |thread: usize| count.saturating_sub(thread * each).min(each);
+/// What `make` gives for each item, in order.
+fn in_parallel<T: Sync, U: Send>(
+    threads: usize,
+    items: &[T],
+    make: impl Fn(&T) -> anyhow::Result<U> + Sync,
+) -> anyhow::Result<Vec<U>> {
+    let (make, each) = (&make, items.len().div_ceil(threads.max(1)).max(1));
     thread::scope(|scope| {
-        let work = |count| move || (0..count).map(|_| command(trust, people)).collect::<Result<Vec<_>, _>>();
-        let started: Vec<_> = (0..threads).map(|thread| scope.spawn(work(share(thread)))).collect();
-        let mut commands = Vec::with_capacity(count);
+        let start = |items| scope.spawn(move || <[T]>::iter(items).map(make).collect::<Result<Vec<_>, _>>());
+        let started: Vec<_> = items.chunks(each).map(start).collect();
+        let mut made = Vec::with_capacity(items.len());
         for thread in started {
-            let made = thread.join().map_err(|_| anyhow::anyhow!("a signing thread panicked"))?;
-            commands.extend(made?);
+            made.extend(thread.join().map_err(|_| anyhow::anyhow!("a signing thread panicked"))??);
         }
-        Ok(commands)
+        Ok(made)
     })
 }
 
+fn token(trust: &Trust, key: &KeyShare, leaf: &Leaf) -> anyhow::Result<(ExchangeId, Verdict, Token)> {
+    let signature = key.sign(&Message::released(trust.cluster(), leaf.exchange));
+    Ok((leaf.exchange, leaf.verdict, threshold::combine(1, &[(0, signature)])?))
+}
+
+/// A command that releases a new exchange.
 fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<Demand> {
     let pick = || people.get(OsRng.next_u32() as usize % people.len()).context("nobody is there");
     let (sender, recipient) = (pick()?, pick()?);
