@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::release::{RELEASED, Release};
 use fairpost_tests::report::{median, profile, put_section};
-use fairpost_tests::{Cluster, People, Settings, begun, bytes_in, open, run};
+use fairpost_tests::{Cluster, People, Settings, begun, bytes_in, has_archived, open, run};
 
 const HEADING: &str = "## Changes and backups\n";
 /// How often each thing is measured.
@@ -138,36 +138,37 @@ async fn upgrades() -> anyhow::Result<String> {
     ))
 }
 
-/// Saves, verifies and restores so many exchanges, by turns with a plain copy of the same files.
+/// Saves and restores so many exchanges, by turns with a plain copy of the same files.
 async fn backups(exchanges: usize) -> anyhow::Result<String> {
     let mut cluster = worked(4, exchanges).await?;
-    let (dir, config) = (cluster.path(), cluster.path().join("n4/data/epochs/1"));
+    let (dir, config) = (cluster.path(), cluster.path().join("n4"));
     let shown = dir.display();
     cluster.change(&["key", "refresh"]).await?;
+    for member in 0..4 {
+        has_archived(&cluster, member).await?;
+    }
     cluster.stop(3).await?;
     let (backup, copy) = (dir.join("backup"), dir.join("copy"));
-    let (mut seconds, mut megabytes) = ([const { Vec::new() }; 4], 0.0);
+    let (mut seconds, mut megabytes) = ([const { Vec::new() }; 3], 0.0);
     for _ in 0..TURNS {
         let save = timed(&format!("backup save --dir {shown} --epoch 0 {shown}/backup")).await?;
-        let verify = timed(&format!("backup verify --cluster {shown}/cluster.trust {shown}/backup")).await?;
+        fs::remove_dir_all(config.join("data/history"))?;
         let restore =
             timed(&format!("backup restore --config {}/fairpostd.toml {shown}/backup", config.display()))
                 .await?;
-        for (all, one) in seconds.iter_mut().zip([copied(&backup, &copy)?, save, verify, restore]) {
+        for (all, one) in seconds.iter_mut().zip([copied(&backup, &copy)?, save, restore]) {
             all.push(one);
         }
         megabytes = bytes_in(&backup)? as f64 / 1e6;
-        [&backup, &copy, &config.join("data/archive")].into_iter().try_for_each(fs::remove_dir_all)?;
+        [&backup, &copy].into_iter().try_for_each(fs::remove_dir_all)?;
     }
     let rates = seconds.map(|seconds| megabytes / median(seconds));
     let mut text = format!(
-        "\nA backup of {exchanges} exchanges has {megabytes:.0} MB. A restore verifies it first, and that checks each signature and token.\n\n\
+        "\nA backup of {exchanges} exchanges has {megabytes:.0} MB. Both commands verify a past epoch, as [`backup verify`](#history) does.\n\n\
          | | MB/s | exchanges/s | of the copy |\n| --- | --: | --: | --: |\n"
     );
     let [plain, ..] = rates;
-    for (name, rate) in
-        ["a plain copy, synced", "`backup save`", "`backup verify`", "`backup restore`"].iter().zip(rates)
-    {
+    for (name, rate) in ["a plain copy, synced", "`backup save`", "`backup restore`"].iter().zip(rates) {
         writeln!(
             text,
             "| {name} | {rate:.1} | {:.0} | {:.4} |",

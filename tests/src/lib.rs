@@ -27,4 +27,4 @@ pub use command::{Ended, ended, run};
 pub use fill::{Filled, Filling, bytes_in, fill, fill_with_tokens, open_ledger};
 pub use measured::{Measured, measure, peak_memory};
 pub use people::{Fraud, People, certified, mail, open, prove};
-pub use proofs::has_proofs;
+pub use proofs::{has_archived, has_proofs};

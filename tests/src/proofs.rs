@@ -1,7 +1,7 @@
 //! What each node can prove by itself.
 
 use fairpost_api::v1::audit_client::AuditClient;
-use fairpost_api::v1::{ExchangeStage, ListExchangesRequest};
+use fairpost_api::v1::{ExchangeStage, HoldingState, ListExchangesRequest};
 
 use crate::{Cluster, eventually};
 
@@ -15,4 +15,14 @@ pub async fn has_proofs(cluster: &Cluster, node: usize, exchanges: usize) -> any
         (decided == exchanges && cluster.status(node).await.ok()?.uncertified == 0).then_some(())
     };
     eventually("all proofs on a node", has_all).await
+}
+
+/// Waits until this member of the newest view has all past epochs in its history store.
+pub async fn has_archived(cluster: &Cluster, member: usize) -> anyhow::Result<()> {
+    let has_all = async || {
+        let epochs = cluster.status(member).await.ok()?.history?.epochs;
+        let archived = epochs.iter().filter(|holding| holding.state() == HoldingState::Archived);
+        (archived.count() == cluster.trust.view().epoch() as usize).then_some(())
+    };
+    eventually("all past epochs on a member", has_all).await
 }
