@@ -8,7 +8,7 @@ use std::time::Duration;
 use ed25519_dalek::SigningKey;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence_log::{Ballot, Entry, Header, Kept, Writer};
+use fairpost_proto::evidence_log::{Ballot, Entry, Header, Kept, VerdictRecord, Writer};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle::{self, Frontier};
@@ -233,6 +233,33 @@ fn tokens_that_nobody_made_hide_no_two_that_a_quorum_made() {
     let report = audited_files(&trust, [liar, one, two]);
     let kinds: Vec<&str> = report.convicted.iter().map(|it| it.kind).collect();
     assert_eq!(kinds, ["tokens"], "{}", table(&report));
+}
+
+#[test]
+fn two_tokens_are_found_across_kinds_of_files() {
+    let ((trust, shares), folder) = (dealt("post"), tempfile::tempdir().unwrap());
+    let made = |leaf: &Leaf| {
+        let (cluster, verdict, exchange) = (trust.cluster(), leaf.verdict, leaf.exchange);
+        token(&shares, &Message::Verdict { cluster, verdict, exchange })
+    };
+    let entries = [entry(&mut Frontier::new(), 1, vec![leaf(0, 7)])];
+    let log = written_with(&trust, Frontier::new(), &entries, |leaf| Some(made(leaf)));
+    let leaf = Leaf { verdict: Verdict::Refused, evidence: Some(Digest::of(b"refusal")), ..leaf(0, 7) };
+    let (dropped, token) =
+        (Some(leaf.time.plus(trust.view().parameters().retention)), made(&leaf).to_bytes());
+    let header = records::Header { cluster: trust.cluster(), epoch: 0, replaces_log: false };
+    let mut writer = records::Writer::new(Vec::new(), header).unwrap();
+    writer
+        .put(&VerdictRecord { epoch: 0, leaf, nro: None, evidence: None, dropped, certificate: None, token })
+        .unwrap();
+    let sources = [("n1.evidence", log), ("n2.verdicts", writer.finish().unwrap())].map(|(name, bytes)| {
+        let path = folder.path().join(name);
+        fs::write(&path, bytes).unwrap();
+        Source { name: name.into(), path, node: None }
+    });
+    let report = audit(&trust, &sources, &|_| {}).unwrap();
+    let kinds: Vec<&str> = report.convicted.iter().map(|it| it.kind).collect();
+    assert_eq!((report.state, kinds), (State::Invalid, vec!["tokens"]), "{}", table(&report));
 }
 
 #[test]

@@ -13,8 +13,8 @@
 //! A part begins at the first leaf that lacked its token or votes, so parts overlap, and the longest need not be the
 //! last. A name that is taken gets a number.
 //!
-//! No secret is in it: neither keys nor shares, nor what a server has signed. So no server can be set back by it. [`restore`](restore()) has a server of a
-//! later epoch answer for what was decided.
+//! No secret is in it: neither keys nor shares, nor what a server has signed. So no server can be set back
+//! by it. [`restore`](restore()) merges its past epochs into a member's history.
 //!
 //! # Guarantees
 //!

@@ -16,7 +16,6 @@ use fairpost_ops::{blame, evidence, settings};
 
 use crate::Verb;
 use crate::shared::{AGAIN, Bar, Failure, Files, Output, block_on, json, print, runtime, tell};
-use crate::verbs::backup::directory;
 
 /// Verify and compare the evidence logs of all nodes, in all epochs.
 #[derive(Debug, Parser)]
@@ -37,10 +36,10 @@ pub(crate) struct Audit {
     #[arg(long, value_name = "NUMBER", conflicts_with = "evidence")]
     epoch: Option<u32>,
     /// Keep the fetched logs in this folder, and go on there if an audit was interrupted [default: a temporary one].
-    #[arg(long, value_name = "DIR", value_parser = directory(), conflicts_with = "evidence")]
+    #[arg(long, value_name = "DIR", conflicts_with = "evidence")]
     keep: Option<PathBuf>,
     /// Write proofs of misconduct into this folder, for `fairpost verify`.
-    #[arg(long, value_name = "DIR", value_parser = directory())]
+    #[arg(long, value_name = "DIR")]
     proofs: Option<PathBuf>,
     /// Write the report to this file as well, as JSON; - is standard output, instead of the table.
     #[arg(long, value_name = "FILE")]

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use clap::builder::{PathBufValueParser, TypedValueParser};
 use fairpost_ops::backup::{self, Restored, Saver};
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::{member, settings};
@@ -35,14 +34,12 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "NUMBER")]
         epoch: Option<u32>,
         /// The backup's folder.
-        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
     /// List what is in a backup, without checking it.
     #[command(after_help = "Example:\n  fairpostctl backup inspect /backup/post")]
     Inspect {
         /// The backup's folder.
-        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
     /// Verify a backup, offline: signatures, votes and tokens, and that nothing is missing.
@@ -56,12 +53,11 @@ pub(crate) enum Backup {
         #[command(flatten)]
         output: Output,
         /// The backup's folder.
-        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
-    /// Have a server answer for what earlier epochs decided, whose servers are lost. For servers that still run there is `fairpostctl node retire`.
+    /// Merge the past epochs of a backup into one member's history. The other members fetch them from there.
     #[command(
-        after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1-2/fairpostd.toml /backup/post\n\n\
+        after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
         Run it on the server's machine, as the server's user, while the server is off. The backup is verified first.\n\n\
         Exit codes: 0 restored, 1 error, 64 wrong usage."
     )]
@@ -70,7 +66,6 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
         /// The backup's folder.
-        #[arg(value_parser = directory())]
         folder: PathBuf,
     },
 }
@@ -106,17 +101,6 @@ impl Verb for Backup {
         }
         Ok(ExitCode::SUCCESS)
     }
-}
-
-/// Parses the name of a directory. `-` stands for a stream everywhere else, and must not become a directory here.
-pub(super) fn directory() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path| {
-        if path == Path::new("-") {
-            Err("a directory can't be a stream; for one of that name write ./-")
-        } else {
-            Ok(path)
-        }
-    })
 }
 
 /// Saves one epoch, or all: the newest first, and the others even if one fails.

@@ -3,11 +3,11 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use fairpost_api::v1::HoldingState;
 use fairpost_node::config::Config;
-use fairpost_proto::evidence_log::{Reader, Record, Writer};
-use fairpost_proto::ids::{ExchangeId, Protocol};
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, has_proofs, open};
+use fairpost_proto::cbor;
+use fairpost_proto::evidence_log::{Reader, Record, VerdictRecord, Writer, frame};
+use fairpost_proto::ids::{Digest, ExchangeId, Protocol};
+use fairpost_tests::{Cluster, People, Settings, begun, eventually, has_archived, has_proofs, open};
 use serde_json::{Value, json};
 
 use super::{HOUR, copy};
@@ -35,12 +35,7 @@ async fn decide(cluster: &Cluster, people: &People, mails: usize) -> ExchangeId 
 async fn change(cluster: &mut Cluster, words: &[&str]) {
     begun(&cluster.change(words).await.unwrap()).await;
     for member in 0..4 {
-        let has_all = async || {
-            let epochs = cluster.status(member).await.ok()?.history?.epochs;
-            let archived = epochs.iter().filter(|holding| holding.state() == HoldingState::Archived);
-            (archived.count() == cluster.trust.view().epoch() as usize).then_some(())
-        };
-        eventually("all epochs on a member", has_all).await.unwrap();
+        has_archived(cluster, member).await.unwrap();
     }
 }
 
@@ -200,4 +195,65 @@ async fn lost_epochs_are_named() {
     // The directory that has the epoch stays complete.
     desk.expect(0, &format!("backup save {OPERATOR} @before")).await;
     desk.expect(0, &format!("backup verify {FIRST} @before")).await;
+    Box::pin(records_stand_in_for_a_log(&mut cluster, &desk)).await;
+}
+
+/// The verdicts of this log as a file of records, as if version 0.1.0-2 had archived the epoch.
+fn as_records(log: &Path) -> Vec<u8> {
+    let mut reader = Reader::new(File::open(log).unwrap());
+    let (cluster, mut entry, mut records) = (reader.header().unwrap().cluster, None, Vec::new());
+    while let Some(record) = reader.next_encoded().unwrap() {
+        match (record, &entry) {
+            (Record::Entry(next), _) => entry = Some(next),
+            (Record::Kept(kept), Some(entry)) => {
+                let place = (kept.index - entry.first()) as usize;
+                let (leaf, certificate) =
+                    (entry.leaves[place], entry.certificate(place, 3).map(|it| it.to_bytes()));
+                let (nro, evidence, token) = (kept.nro, kept.evidence, kept.token.unwrap());
+                records.push(VerdictRecord {
+                    epoch: 0,
+                    leaf,
+                    nro,
+                    evidence,
+                    dropped: None,
+                    certificate,
+                    token,
+                });
+            }
+            _ => {}
+        }
+    }
+    records.sort_by_key(|record| (record.leaf.time, record.leaf.exchange));
+    let mut header = cbor::Writer::new();
+    header.map(4).uint(0).text("fairpost/verdict-file/v1").uint(1).bytes(cluster.as_bytes());
+    let mut file = frame(&header.uint(2).uint(0).uint(3).uint(1).finish());
+    file.extend(records.iter().flat_map(|record| frame(&record.to_bytes())));
+    let end =
+        cbor::Writer::new().array(2).uint(records.len() as u64).bytes(Digest::of(&file).as_bytes()).finish();
+    [file, frame(&end)].concat()
+}
+
+async fn records_stand_in_for_a_log(cluster: &mut Cluster, desk: &Desk) {
+    fs::create_dir(desk.path("archive")).unwrap();
+    let records = as_records(&desk.path("before/0000-000000000000.evidence"));
+    fs::write(desk.path("archive/0000.verdicts"), &records).unwrap();
+    cluster.stop(0).await.unwrap();
+    desk.expect(0, "backup restore --config %n1/fairpostd.toml @archive").await;
+    cluster.launch(0).unwrap();
+    for member in 0..4 {
+        has_archived(cluster, member).await.unwrap();
+    }
+    for says in ["3 verdict records of epoch 0 from", "nothing is new: all 0 leaves and 3 verdict records"] {
+        let said = desk.expect(0, &format!("backup save {OPERATOR} @after")).await;
+        assert!(said.contains(says), "{said}");
+    }
+    assert_eq!(fs::read(desk.path("after/0000.verdicts")).unwrap(), records);
+    assert_eq!(
+        each(&desk.json(0, &format!("backup verify {FIRST} @after")).await["epochs"], "records"),
+        json!([3, 0])
+    );
+    let report = desk.json(0, &format!("audit {OPERATOR}")).await;
+    assert_eq!(each(&report["earlier_epochs"][0]["records"], "records"), json!([3, 3, 3, 3]));
+    fs::write(desk.path("after/0000.verdicts"), &records[..records.len() - 1]).unwrap();
+    desk.expect(4, &format!("backup verify {FIRST} @after")).await;
 }
