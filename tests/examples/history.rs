@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -161,7 +161,8 @@ async fn replace(
 
 async fn catch_up(cluster: &mut Cluster) -> anyhow::Result<Run> {
     let (newcomer, process, _) = replace(cluster, "n4", "n5").await?;
-    let start = until(cluster, newcomer, 0, |holding| holding.verdicts > 0).await?;
+    let has_begun = |holding: &Holding| holding.state() == HoldingState::Fetching || holding.verdicts > 0;
+    let start = until(cluster, newcomer, 0, has_begun).await?;
     let began = Instant::now();
     let end = until(cluster, newcomer, 0, is_archived).await?;
     ensure!(start.verdicts < end.verdicts, "the catch-up was over before it was seen: choose larger sizes");
@@ -229,7 +230,7 @@ fn backup(cluster: &Cluster, exchanges: usize) -> anyhow::Result<(f64, Run)> {
 
 /// Runs a command that must succeed, however long it takes. Returns its peak memory.
 fn ctl(command: &mut Command) -> anyhow::Result<u64> {
-    let (mut process, mut peak) = (command.stdout(std::io::stderr()).spawn()?, 0);
+    let (mut process, mut peak) = (command.stdout(Stdio::null()).spawn()?, 0);
     loop {
         peak = peak.max(peak_memory(process.id()).unwrap_or_default());
         if let Some(status) = process.try_wait()? {
