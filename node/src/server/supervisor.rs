@@ -88,7 +88,10 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     pub(super) fn new(host: Host) -> Self {
-        describe_counter!(FAILURES, "How often an epoch other than the current one has failed, or failed to start.");
+        describe_counter!(
+            FAILURES,
+            "How often an epoch other than the current one has failed, or failed to start."
+        );
         counter!(FAILURES).increment(0);
         Self { host, slots: BTreeMap::new() }
     }

@@ -12,6 +12,7 @@ use super::parts::{Part, file_name, name, parts};
 use super::summary::Amount;
 use super::{Error, records};
 use crate::cluster::Cluster;
+use crate::evidence::Error::{Lacks, Other, Unreached};
 use crate::evidence::{self, Extent, Options, Progress, export_from};
 use crate::operator::now;
 
@@ -174,9 +175,7 @@ impl<'a> EpochFiles<'a> {
         let export = async || Box::pin(export_from(self.cluster, members, &options, self.progress)).await;
         let exported = match export().await {
             // What was interrupted last time is from a server that does not answer now, or begins elsewhere.
-            Err(evidence::Error::Other { .. } | evidence::Error::Unreached { .. })
-                if interrupted.exists() =>
-            {
+            Err(Other { .. } | Unreached { .. } | Lacks { .. }) if interrupted.exists() => {
                 remove(&interrupted)?;
                 export().await?
             }

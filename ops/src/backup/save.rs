@@ -220,9 +220,11 @@ impl<'a> Saver<'a> {
 
 /// The text of an error after which another server is worth trying; any other error as it is.
 fn of_one_server(error: Error) -> Result<String, Error> {
-    use evidence::Error::{Broken, Log, Other, Refused, Unreached};
+    use evidence::Error::{Broken, Lacks, Log, Other, Refused, Unreached};
     match error {
-        Error::Export(Unreached { .. } | Broken { .. } | Refused { .. } | Other { .. } | Log { .. })
+        Error::Export(
+            Unreached { .. } | Lacks { .. } | Broken { .. } | Refused { .. } | Other { .. } | Log { .. },
+        )
         | Error::OtherLog { .. } => Ok(error.to_string()),
         other => Err(other),
     }

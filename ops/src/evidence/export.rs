@@ -85,6 +85,14 @@ pub enum Error {
         /// Why.
         reason: String,
     },
+    /// The node answers, and has another log or none.
+    #[error("{node} does not have this log: {reason}")]
+    Lacks {
+        /// The node.
+        node: String,
+        /// What it has.
+        reason: String,
+    },
     /// The stream ended before its end.
     #[error("the export from {node} broke off: {reason}; {advice}")]
     Broken {
@@ -162,7 +170,11 @@ impl Error {
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::NoMember(_) | Self::NoEpoch { .. } => 64,
-            Self::Unreached { .. } | Self::Broken { .. } | Self::Interrupted { .. } | Self::Busy { .. } => 75,
+            Self::Unreached { .. }
+            | Self::Lacks { .. }
+            | Self::Broken { .. }
+            | Self::Interrupted { .. }
+            | Self::Busy { .. } => 75,
             _ => 1,
         }
     }
@@ -195,7 +207,7 @@ pub async fn export(cluster: &Cluster, options: &Options, progress: Progress<'_>
     let holding: Vec<&Member> = whole.chain(holders.running(epoch)).collect();
     let is_lost = holding.is_empty() && holders.silent().next().is_none();
     match export_from(cluster, &[holding, holders.former(epoch)].concat(), options, progress).await {
-        Err(Error::Unreached { .. }) if is_lost => {
+        Err(Error::Unreached { .. } | Error::Lacks { .. }) if is_lost => {
             let advice = match (holders.has_only_records(epoch), stored.is_empty()) {
                 (true, _) => {
                     "version 0.1.0-2 archived it as verdict records, which `fairpostctl backup save` saves"
@@ -246,7 +258,10 @@ async fn fill(
         };
         match copied {
             Ok(()) => return Ok(member.name.clone()),
-            Err(Error::Unreached { node, reason }) => silent.push((node, reason)),
+            Err(error @ Error::Lacks { .. }) if candidates.len() == 1 => return Err(error),
+            Err(Error::Unreached { node, reason } | Error::Lacks { node, reason }) => {
+                silent.push((node, reason))
+            }
             Err(other) => return Err(other),
         }
     }
@@ -283,6 +298,7 @@ async fn begin(
                     let reason = format!("it runs a version that has no evidence export ({reason})");
                     Error::Refused { node: node(), reason }
                 }
+                tonic::Code::FailedPrecondition => Error::Lacks { node: node(), reason },
                 _ => Error::Unreached { node: node(), reason },
             }
         })?;

@@ -119,7 +119,7 @@ impl Target {
         let Ok(Record::Header(found)) = Record::parse(body) else {
             return Err(wrong("it does not begin with a header".into()));
         };
-        let lacks = |reason: String| Err(Error::Unreached { node: node.to_owned(), reason });
+        let lacks = |reason: String| Err(Error::Lacks { node: node.to_owned(), reason });
         // Versions before 0.2.0 give the log of the epoch at their port, whichever was asked for.
         if found.cluster == trust.cluster() && found.epoch != self.epoch {
             return lacks(format!("it serves epoch {}, not {}", found.epoch, self.epoch));

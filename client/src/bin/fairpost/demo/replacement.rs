@@ -16,7 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// Replaces the member `dead` by n5 at this port, which then proves the first mail alone.
 pub(super) async fn tell(scene: &Scene, nodes: &mut Nodes, dead: &str, port: u16) -> anyhow::Result<()> {
     scene.part("9. The dead server is replaced, and the first mail keeps its proof")?;
-    scene.say("A new machine makes its keys and starts. An operator proposes, approves and applies the change:")?;
+    scene.say(
+        "A new machine makes its keys and starts. An operator proposes, approves and applies the change:",
+    )?;
     let address = format!("127.0.0.1:{port}");
     let init = format!(
         "fairpostctl node init --dir cluster/n5 --name n5 --address {address} --listen {address} \
@@ -24,11 +26,16 @@ pub(super) async fn tell(scene: &Scene, nodes: &mut Nodes, dead: &str, port: u16
     );
     scene.run(0, &init).await?;
     let id = nodes.add(&scene.path("cluster"), "n5")?;
-    scene.list(&format!("    $ fairpostd run --config cluster/n5/fairpostd.toml &\n      process {id}\n\n"))?;
-    scene.run(0, &format!("fairpostctl member replace --dir cluster {dead} --with n5.card > cluster.change")).await?;
+    scene
+        .list(&format!("    $ fairpostd run --config cluster/n5/fairpostd.toml &\n      process {id}\n\n"))?;
+    scene
+        .run(0, &format!("fairpostctl member replace --dir cluster {dead} --with n5.card > cluster.change"))
+        .await?;
     scene.run(0, "fairpostctl change approve --dir cluster cluster.change").await?;
     scene.run(0, "fairpostctl change apply --dir cluster cluster.change").await?;
-    scene.say("That is all. n5 fetches and verifies the history by itself. (The demo waits for that, about 40 s.)")?;
+    scene.say(
+        "That is all. n5 fetches and verifies the history by itself. (The demo waits for that, about 40 s.)",
+    )?;
     let end = Instant::now() + TIMEOUT;
     while !Box::pin(newcomer_holds_history(scene)).await? {
         ensure!(Instant::now() < end, "expected n5 to hold the history within {TIMEOUT:?}");
@@ -39,7 +46,9 @@ pub(super) async fn tell(scene: &Scene, nodes: &mut Nodes, dead: &str, port: u16
     for (name, _) in nodes.list().into_iter().filter(|(name, _)| name != "n5") {
         scene.list(&format!("    $ kill -9 {}\n\n", nodes.kill(&name)?))?;
     }
-    scene.run(0, "fairpost proof --identity anna.id --cluster cluster/cluster.trust first.eml > again.proof").await?;
+    scene
+        .run(0, "fairpost proof --identity anna.id --cluster cluster/cluster.trust first.eml > again.proof")
+        .await?;
     scene.run(0, "fairpost verify --cluster cluster/cluster.trust again.proof --mail first.eml").await?;
     Ok(())
 }
