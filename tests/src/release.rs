@@ -10,6 +10,8 @@ use crate::{Cluster, Ended, Settings, binary, eventually, run};
 
 /// The released version that one can come from, and go back to.
 pub const RELEASED: &str = "8b220a6";
+/// The same for version 0.1.0-2, which runs a process for each epoch.
+pub const RELEASED_WITH_EPOCHS: &str = "2a01ecd";
 
 /// Where the programs of one version are.
 #[derive(Clone, Debug, PartialEq, Eq)]

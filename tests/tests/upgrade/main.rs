@@ -10,6 +10,7 @@
 )]
 
 mod desk;
+mod epochs;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -56,6 +57,25 @@ impl Site {
         let cluster = old.cluster(settings).await.unwrap();
         let desk = Arc::new(Desk::new(&cluster, &old).await);
         Self { cluster, desk, old, new: Release::today() }
+    }
+
+    /// Has the clients of both versions exchange mails, until the result is awaited.
+    fn load(&self) -> impl Future<Output = ()> + use<> {
+        let busy = Arc::new(AtomicBool::new(true));
+        let clients = [&self.old, &self.new].map(|release| {
+            let (busy, desk, release) = (Arc::clone(&busy), Arc::clone(&self.desk), release.clone());
+            tokio::spawn(async move {
+                while busy.load(Ordering::Relaxed) {
+                    desk.exchange(&release).await;
+                }
+            })
+        });
+        async move {
+            busy.store(false, Ordering::Relaxed);
+            for client in clients {
+                client.await.expect("no client got an error");
+            }
+        }
     }
 
     /// Waits until the cluster is fine, as the manual says; but for this machine's disk, which may be almost full.
@@ -147,15 +167,7 @@ async fn servers_change_their_version_under_load() {
     let mut site = Box::pin(Site::begin(old.clone(), Settings::default())).await;
     let new = site.new.clone();
 
-    let (busy, desk) = (Arc::new(AtomicBool::new(true)), Arc::clone(&site.desk));
-    let load = [&old, &new].map(|release| {
-        let (busy, desk, release) = (Arc::clone(&busy), Arc::clone(&desk), release.clone());
-        tokio::spawn(async move {
-            while busy.load(Ordering::Relaxed) {
-                desk.exchange(&release).await;
-            }
-        })
-    });
+    let (desk, load) = (Arc::clone(&site.desk), site.load());
     let [refused, withdrawn, open] = [desk.seal(&old).await, desk.seal(&old).await, desk.seal(&old).await];
     desk.end(&old, Party::Recipient, "refuse", &refused).await;
 
@@ -172,10 +184,7 @@ async fn servers_change_their_version_under_load() {
         Box::pin(site.change(node, &old, &new, End::Drained)).await;
     }
 
-    busy.store(false, Ordering::Relaxed);
-    for client in load {
-        client.await.expect("no client got an error");
-    }
+    load.await;
     Box::pin(site.holds(&new)).await;
     desk.open(&old, &open).await;
     for (name, verdict) in [(&refused, "refused"), (&withdrawn, "withdrawn"), (&open, "released")] {
