@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use fairpost_ops::cert::{self, ShowError};
-use fairpost_ops::cluster::Cluster;
+use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::Operator;
 use fairpost_ops::{operator, revocation, settings, status};
 use fairpost_proto::view::View;
@@ -112,7 +112,7 @@ impl Verb for Cert {
                 let shown = match (config, cluster, node) {
                     (Some(config), ..) => cert::of_node(&config),
                     (None, Some(cluster), Some(node)) => {
-                        let trust = settings::read_trust(&cluster)?;
+                        let trust = block_on(newest_trust(settings::read_trust(&cluster)?, PATIENCE))?;
                         cert::ask(trust.view(), &node, Duration::from_secs(timeout))
                     }
                     _ => return Err(Failure::usage("name --cluster and a node, or --config").into()),

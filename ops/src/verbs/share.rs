@@ -12,7 +12,7 @@ use clap::{Args, Parser};
 use fairpost::interrupt;
 use fairpost_node::keys::{Passphrase, read_passphrase};
 use fairpost_ops::share::{self, Door, Here};
-use fairpost_ops::{lineage, operator, settings};
+use fairpost_ops::{lineage, operator};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
@@ -119,7 +119,7 @@ impl Verb for Share {
                 }
                 let files = files.or_exported();
                 let (trust, key) =
-                    (settings::read_trust(&files.trust()?)?, operator::read_key(&files.operator()?)?);
+                    (files.newest_trust()?, operator::read_key(&files.operator()?)?);
                 let name = &share::write_key_part(&copy, trust.view(), &key, &out)?.name;
                 print(&format!(
                     "{} has your part of the key to the share of {name}: hand it to the owner of {name} alone\n",
