@@ -9,7 +9,8 @@ use fairpost_node::config::Config;
 use fairpost_node::epochs::joining::{self, Due};
 use fairpost_node::history::completeness;
 use fairpost_node::store::{Append, Completeness, Folder, History, Identity, LoggedEntry, Memory};
-use fairpost_proto::evidence_log::Record;
+use fairpost_proto::evidence_log::{Entry, Record};
+use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 
@@ -20,6 +21,8 @@ use crate::{lineage, settings};
 
 /// How many entries, leaves or records are written at once, about.
 const BATCH: usize = 1024;
+/// How many entries without a leaf are filled in between two parts at most.
+const MAX_SKIPPED: usize = 100_000;
 
 /// What was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +65,9 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     for (view, part) in &parts {
         restored.open += put_part(&history, view, part)?;
         restored.bytes += part.bytes;
-        epochs.insert(view.epoch(), completeness(&trust, view.epoch(), part.header.size));
+        // Parts overlap, and the longest need not be the last.
+        let known = epochs.entry(view.epoch()).or_default();
+        *known = completeness(&trust, view.epoch(), part.header.size).max(*known);
     }
     for (view, path) in &files {
         put_records(&history, view, path)?;
@@ -115,6 +120,7 @@ fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
 /// Returns how many of its leaves have no token.
 fn put_part(history: &History, view: &View, part: &Part) -> Result<u64, Error> {
     let (mut reader, append) = (part.open()?, Append::From(&part.header.node));
+    put_skipped(history, view, part)?;
     let (mut entries, mut size, mut open) = (Vec::<LoggedEntry>::new(), 0, 0);
     while let Some(record) = reader.next().map_err(|source| part.failed(source))? {
         match (record, entries.last_mut()) {
@@ -135,6 +141,24 @@ fn put_part(history: &History, view: &View, part: &Part) -> Result<u64, Error> {
     Ok(open)
 }
 
+/// A part begins with the entry of its first leaf, so entries that decided nothing may be missing before it. Without
+/// them it would not continue the stored log.
+fn put_skipped(history: &History, view: &View, part: &Part) -> Result<(), Error> {
+    let (epoch, state) = (view.epoch(), history.state(view.epoch()));
+    let (log_size, log_root) = (part.from(), part.header.log.root());
+    if (state.log_size, state.log_root()) != (log_size, log_root) {
+        return Ok(());
+    }
+    let time = history.entry(epoch, state.sequence)?.map_or(Timestamp::EPOCH, |entry| entry.time);
+    // The number is not signed, so it must not make the restore write without end.
+    let skipped = (state.sequence + 1..=part.header.sequence).take(MAX_SKIPPED).map(|sequence| LoggedEntry {
+        entry: Entry { sequence, time, log_size, log_root, leaves: Vec::new(), votes: Vec::new() },
+        kept: Vec::new(),
+    });
+    history.put_entries(view, Append::From(&part.header.node), skipped.collect())?;
+    Ok(())
+}
+
 fn put_records(history: &History, view: &View, path: &Path) -> Result<(), Error> {
     let mut batch = Vec::new();
     records::read(path, |record| {
@@ -145,4 +169,36 @@ fn put_records(history: &History, view: &View, path: &Path) -> Result<(), Error>
         Ok(())
     })?;
     Ok(history.put_records(view, batch)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::evidence_log::{Header, Reader, Writer};
+
+    use super::*;
+    use crate::evidence::tests::{bytes, vectors};
+
+    #[test]
+    fn parts_continue_across_entries_without_leaves() {
+        let ((logs, trust), folder) = (vectors("evidence_log.json"), tempfile::tempdir().unwrap());
+        // Its second entry has no leaf.
+        let log = bytes(&logs[0]["log"]);
+        let mut reader = Reader::new(log.as_slice());
+        let whole = reader.header().unwrap();
+        let history = History::open(folder.path(), &Memory::default()).unwrap();
+        for (until, size) in [(1, 4), (2, 4), (3, 6)] {
+            let (sequence, log) = (reader.position().sequence, reader.position().log.clone());
+            let mut writer = Writer::new(Vec::new());
+            writer.put(&Header { sequence, log, until, size, ..whole.clone() }.to_bytes()).unwrap();
+            while reader.whole().sequence < until {
+                writer.put(&reader.next().unwrap().unwrap().to_bytes()).unwrap();
+            }
+            if until != 2 {
+                let path = folder.path().join("part");
+                fs::write(&path, writer.finish().unwrap()).unwrap();
+                put_part(&history, trust.view(), &Part::read(&path).unwrap()).unwrap();
+            }
+        }
+        assert_eq!((history.state(0).log_size, history.state(0).records), (6, 0));
+    }
 }
