@@ -2,7 +2,7 @@ use fairpost_api::v1::NodeStatus;
 
 use super::*;
 use crate::blame::tests::trust;
-use crate::status::{Answer, Probe};
+use crate::status::{Answer, Probe, Report as Status};
 
 fn check(level: Level) -> Check {
     Check::bad(level, "disk", "n1", "it is full", "make room")

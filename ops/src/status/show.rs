@@ -153,6 +153,8 @@ mod tests {
             name: Some("post".into()),
             epoch: 0,
             next_epoch_from: None,
+            change: None,
+            history: vec![],
             earlier_epochs: vec![],
             state,
             quorum: Members { members, faults, quorum, majority, usable, running: usable, margin },

@@ -118,8 +118,7 @@ impl Verb for Share {
                     bail!("{} is there already, and stays as it is", out.display());
                 }
                 let files = files.or_exported();
-                let (trust, key) =
-                    (files.newest_trust()?, operator::read_key(&files.operator()?)?);
+                let (trust, key) = (files.newest_trust()?, operator::read_key(&files.operator()?)?);
                 let name = &share::write_key_part(&copy, trust.view(), &key, &out)?.name;
                 print(&format!(
                     "{} has your part of the key to the share of {name}: hand it to the owner of {name} alone\n",

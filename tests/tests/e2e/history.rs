@@ -93,7 +93,9 @@ async fn lost_history_is_reported_and_restored() {
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     cluster.handed_over(&["n4"]).await.unwrap();
     ctl(0, &["alarm", "acknowledge", "--dir", &dir, "--timeout", "20", "--alarm", "history-lost"]).await;
-    cluster.healthy().await.unwrap();
+    let report = cluster.report().await.unwrap();
+    let mut alarms = report["alarm_details"].as_array().unwrap().iter();
+    assert!(alarms.any(|alarm| alarm["alarm"] == "history-lost" && alarm["acknowledged_until"].is_string()));
 
     cluster.stop(0).await.unwrap();
     ctl(0, &["backup", "restore", "--config", &cluster.nodes[0].config.display().to_string(), &backup]).await;
