@@ -184,7 +184,7 @@ mod tests {
         let runtime = Runtime::new().unwrap();
         let mut asked = runtime.block_on(async {
             let asked = signal(SignalKind::user_defined1()).unwrap();
-            let ((begin, begun), (lives, ends)) = (oneshot::channel(), mpsc::channel::<()>());
+            let ((begin, begun), (lives, ends)) = (tokio::sync::oneshot::channel(), mpsc::channel::<()>());
             tokio::spawn(async move {
                 let _lives = lives;
                 pending::<()>().await;

@@ -170,3 +170,24 @@ pub async fn list(view: &View, operator: &Operator) -> Result<Vec<ApprovedRevoca
     }
     Err(Error::Silent { epoch: view.epoch(), problems: problems.join("; ") })
 }
+
+/// Names the revocations that don't count in the next epoch. The members that stay forward the others, so this
+/// command only has to where all of those may be faulty.
+pub(crate) async fn carry_over(
+    revocations: Vec<ApprovedRevocation>,
+    before: &View,
+    next: &View,
+    operator: &Operator,
+    mut tell: impl FnMut(&str),
+) {
+    let staying = next.members().iter().filter(|member| before.member_by_key(member.key_id()).is_some());
+    let is_forwarded = staying.count() > next.quorum().f();
+    for approved in revocations {
+        if is_forwarded && approved.agreed(next).is_ok() {
+            continue;
+        }
+        if let Err(problem) = revoke(next, operator, &approved).await {
+            tell(&format!("revoke certificate {} again: {problem}", approved.revocation().certificate));
+        }
+    }
+}

@@ -44,7 +44,7 @@ pub enum Reason {
     /// proof that was fetched before can show it.
     EvidenceDropped,
     /// A reason without a variant of its own, as the cluster put it; empty if it gave none. `EPOCH_OVER` is one: the
-    /// servers that were to decide the exchange are gone, so the sender must seal the mail anew.
+    /// servers that were to decide the exchange are gone, so the sender must seal the mail again.
     Other(String),
 }
 
@@ -103,7 +103,7 @@ impl Reason {
                 terms.sender.address, terms.recipient.address
             ),
             Self::Lifetime => format!(
-                "from {created} to {expires} is shorter or longer than the cluster allows. The sender must seal the mail anew"
+                "from {created} to {expires} is shorter or longer than the cluster allows. The sender must seal the mail again"
             ),
             Self::OtherCluster => format!(
                 "the mail is for cluster {}, and this is another. Use the trust file of that cluster",
@@ -111,7 +111,7 @@ impl Reason {
             ),
             Self::CreatedLater => format!(
                 "the mail says that it was sealed at {created}, and for the cluster that is still to come (this clock says \
-                 {now}). Ask again later, or have the sender set its clock and seal the mail anew"
+                 {now}). Ask again later, or have the sender set its clock and seal the mail again"
             ),
             Self::Certificate => format!(
                 "the certificates of sender and recipient must be valid, by an authority that the cluster names, and the \
@@ -133,7 +133,7 @@ impl Reason {
                 .to_owned(),
             Self::Other(name) => match name.as_str() {
                 "EPOCH_OVER" => "it has no verdict on this mail and can't reach one any more: the servers that \
-                                 were to decide it are gone. The sender must seal the mail anew. If the mail had a \
+                                 were to decide it are gone. The sender must seal the mail again. If the mail had a \
                                  verdict, ask the cluster's operators to restore it from a backup"
                     .to_owned(),
                 "DISK_FULL" => "the server's disk is full, so it accepts no new mails. Ask again later".to_owned(),

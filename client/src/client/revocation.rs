@@ -61,7 +61,7 @@ impl Client {
             }
             (_, Ok(Some(revoked))) => format!(
                 "the certificate of the sender, {}, {revoked}, so this mail can only expire. The sender \
-                 must seal it anew with a new certificate",
+                 must seal it again with a new certificate",
                 mail.terms().sender.address
             ),
             _ => return rejection,

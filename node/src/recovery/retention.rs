@@ -93,7 +93,7 @@ impl Service {
     }
 
     /// Erases what was dropped, unless the last erasure is too recent; gives whether it did. This node's clock decides,
-    /// since an idle ledger's time stands still, and erasing early does no harm.
+    /// since an idle ledger's time does not advance, and erasing early does no harm.
     pub(crate) async fn erase_due(&self, now: Timestamp) -> Result<bool, Error> {
         let last = self.ledger.erasure()?;
         let kept_from = self.ledger.kept_from()?.min(self.witness.kept_from()?);

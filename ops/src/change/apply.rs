@@ -38,7 +38,6 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::level::Level;
-use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold::{self, Share, combine};
 use fairpost_proto::trust::{self, Trust};
 use fairpost_proto::view::{Member, View};
@@ -46,17 +45,17 @@ use futures::future::join_all;
 use tonic::{Code, Request, Status};
 
 use super::guard;
-use crate::cluster::{self, Cluster};
+use crate::cluster;
 use crate::operator::{self, Operator};
 use crate::revocation;
-use crate::status::{self, explain};
+use crate::status::explain;
 
 /// How long one server may take for its part.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// How long to wait for a machine that may be gone.
-const CONNECT: Duration = Duration::from_secs(3);
+pub(super) const CONNECT: Duration = Duration::from_secs(3);
 /// How long to wait before servers are asked again that had nothing to say.
-const PAUSE: Duration = Duration::from_millis(300);
+pub(super) const PAUSE: Duration = Duration::from_millis(300);
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);
 /// How much later than the earliest possible the next epoch begins: so long the servers' words may take.
@@ -206,7 +205,7 @@ pub async fn apply(
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request)).await?
     } else {
-        Box::pin(wait_for_history(plan, operator, &mut tell)).await?;
+        Box::pin(guard::wait(plan, operator, &mut tell)).await?;
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the servers of the next epoch sign its view");
@@ -219,30 +218,15 @@ pub async fn apply(
     };
     tell(&format!("epoch {} begins at {from}", trust.view().epoch()));
     Box::pin(begin(plan, &old, &new, &trust, &starts)).await?;
-    Box::pin(carry_over(revocations.unwrap_or_default(), plan.trust.view(), trust.view(), operator, tell))
-        .await;
+    Box::pin(revocation::carry_over(
+        revocations.unwrap_or_default(),
+        plan.trust.view(),
+        trust.view(),
+        operator,
+        tell,
+    ))
+    .await;
     Ok(Applied { trust, from })
-}
-
-/// Names the revocations that don't count in the next epoch. The members that stay forward the others, so this
-/// command only has to where all of those may be faulty.
-async fn carry_over(
-    revocations: Vec<ApprovedRevocation>,
-    before: &View,
-    next: &View,
-    operator: &Operator,
-    mut tell: impl FnMut(&str),
-) {
-    let staying = next.members().iter().filter(|member| before.member_by_key(member.key_id()).is_some());
-    let is_forwarded = staying.count() > next.quorum().f();
-    for approved in revocations {
-        if is_forwarded && approved.agreed(next).is_ok() {
-            continue;
-        }
-        if let Err(problem) = revocation::revoke(next, operator, &approved).await {
-            tell(&format!("revoke certificate {} again: {problem}", approved.revocation().certificate));
-        }
-    }
 }
 
 /// The result, if the change's epoch runs already: the epoch before may have retired since.
@@ -260,39 +244,6 @@ async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<Applie
     times.sort_unstable();
     let from = times.get(times.len() / 2).filter(|_| times.len() >= trust.view().quorum().q());
     Ok(from.copied().map(|from| Applied { trust, from }))
-}
-
-/// Why the members that leave are still needed, if they are.
-async fn objection(plan: &Plan<'_>, operator: &Operator) -> Option<String> {
-    let change = plan.change.change();
-    if plan.force || change.loss().is_some() || plan.trust.view().epoch() == 0 {
-        return None;
-    }
-    let cluster = Cluster { trust: plan.trust.clone(), operator: operator.clone(), patience: CONNECT };
-    match status::survey(&cluster).await {
-        Ok(report) if report.history.is_empty() => Some("no member says who holds the history".into()),
-        Ok(report) => guard::objection(plan.trust.view(), change.next(), &report),
-        Err(stranger) => Some(stranger.to_string()),
-    }
-}
-
-async fn wait_for_history(
-    plan: &Plan<'_>,
-    operator: &Operator,
-    tell: &mut impl FnMut(&str),
-) -> Result<(), Error> {
-    let (begun, mut told) = (Instant::now(), String::new());
-    while let Some(reason) = Box::pin(objection(plan, operator)).await {
-        if begun.elapsed() > plan.timeout {
-            return Err(Error::Waiting(reason));
-        }
-        if reason != told {
-            tell(&format!("waiting: {reason}"));
-            told = reason;
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-    Ok(())
 }
 
 /// Has the servers of the next epoch started, and make their shares. Nothing has begun by that: it can be left so.
@@ -368,7 +319,7 @@ pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>,
     let needed = if change.loss().is_some() { 0 } else { view.quorum().q() };
     let mut ready = there >= needed;
     lines.push(format!("{there} of them are there, and {needed} have to sign the next view"));
-    if let Some(reason) = Box::pin(objection(plan, operator)).await {
+    if let Some(reason) = Box::pin(guard::objection(plan, operator)).await {
         lines.push(reason);
         ready = false;
     }

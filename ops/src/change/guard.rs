@@ -1,11 +1,52 @@
 //! Whether a change would leave the history with too few members.
 
+use std::time::Instant;
+
 use fairpost_node::telemetry::assess::{Kind, Report};
 use fairpost_proto::proposal::Proposal;
 use fairpost_proto::view::View;
 
+use super::apply::{CONNECT, Error, PAUSE, Plan};
+use crate::cluster::Cluster;
+use crate::operator::Operator;
+use crate::status;
+
+/// Why the members that leave are still needed, if they are.
+pub(super) async fn objection(plan: &Plan<'_>, operator: &Operator) -> Option<String> {
+    let change = plan.change.change();
+    if plan.force || change.loss().is_some() || plan.trust.view().epoch() == 0 {
+        return None;
+    }
+    let cluster = Cluster { trust: plan.trust.clone(), operator: operator.clone(), patience: CONNECT };
+    match status::survey(&cluster).await {
+        Ok(report) if report.history.is_empty() => Some("no member says who holds the history".into()),
+        Ok(report) => judge(plan.trust.view(), change.next(), &report),
+        Err(stranger) => Some(stranger.to_string()),
+    }
+}
+
+/// Waits until there is no objection, for as long as the plan allows.
+pub(super) async fn wait(
+    plan: &Plan<'_>,
+    operator: &Operator,
+    tell: &mut impl FnMut(&str),
+) -> Result<(), Error> {
+    let (begun, mut told) = (Instant::now(), String::new());
+    while let Some(reason) = Box::pin(objection(plan, operator)).await {
+        if begun.elapsed() > plan.timeout {
+            return Err(Error::Waiting(reason));
+        }
+        if reason != told {
+            tell(&format!("waiting: {reason}"));
+            told = reason;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
 /// Why the members that `next` removes are still needed, by this report of the cluster with this view.
-pub(super) fn objection(view: &View, next: &Proposal, report: &Report) -> Option<String> {
+fn judge(view: &View, next: &Proposal, report: &Report) -> Option<String> {
     let stays = |name: &str| {
         let member = view.member_by_name(name).map(|(_, member)| member.identity);
         next.members().iter().any(|next| Some(next.identity) == member)

@@ -3,7 +3,7 @@
 //! # Guarantees
 //!
 //! The cluster is fine only when no machine outside the newest view is needed any more (test
-//! `fine_requires_hand_over_and_a_quorum_of_holders`).
+//! `fine_requires_hand_over_and_enough_holders`).
 
 use fairpost_api::v1::{Holding, HoldingState, NodeStatus};
 use fairpost_proto::epoch::last_deadline;
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn fine_requires_hand_over_and_a_quorum_of_holders() {
+    fn fine_requires_hand_over_and_enough_holders() {
         let catching_up = report([Archived, InLedger, Archived, Fetching], |_| ());
         assert_eq!((alarms(&catching_up), catching_up.history[0].holders.len()), (vec![], 3));
         for states in
