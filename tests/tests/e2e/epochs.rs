@@ -304,7 +304,7 @@ async fn a_change_ends_without_its_operator() {
     }
     let hangs = ctl(3, &["status", "--dir", &cluster.path().display().to_string()]).await;
     assert!(hangs.contains("n1 has signed that its epoch ends"), "{hangs}");
-    assert_eq!(cluster.report().await.unwrap()["change"]["epoch"], 1);
+    assert_eq!(cluster.report().await.unwrap()["change"]["change"], approved.change().digest().to_string());
 
     cluster.launch(2).unwrap();
     cluster.launch(3).unwrap();

@@ -1,6 +1,6 @@
 use fairpost_proto::evidence_log::Ballot;
 use fairpost_proto::ids::{Span, Verdict};
-use fairpost_proto::round::Leaf;
+use fairpost_proto::leaf::Leaf;
 
 use super::*;
 use crate::testing::{World, after};

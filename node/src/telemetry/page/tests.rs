@@ -36,6 +36,8 @@ fn report(state: State, usable: usize, alarms: Vec<String>) -> Report {
         name: Some("post".into()),
         epoch: 0,
         next_epoch_from: None,
+        change: None,
+        history: vec![],
         earlier_epochs: vec![],
         state,
         quorum: Members { members, faults, quorum, majority, usable, running: usable, margin },
