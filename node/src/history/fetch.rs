@@ -81,7 +81,7 @@ impl Fetch<'_> {
         }
         if self.source.may_replace {
             let (store, view) = (self.store.clone(), self.view.clone());
-            background::spawn(move || store.dissolve_log(&view)).await??;
+            background::spawn_for(self.offer.verdicts, move || store.dissolve_log(&view)).await??;
         } else if after == 0 {
             return Ok(());
         }
@@ -110,7 +110,7 @@ impl Fetch<'_> {
         let batches = Batches { records, header, until: self.offer.sequence };
         let verified = stream::try_unfold(batches, Batches::next).map_ok(|batch| {
             let trust = Arc::clone(&self.trust);
-            let verified = background::spawn(move || batch.verify(&trust));
+            let verified = background::spawn_for(self.offer.verdicts, move || batch.verify(&trust));
             async { verified.await? }
         });
         let mut verified = verified.try_buffered(threads()).boxed();
@@ -126,7 +126,7 @@ impl Fetch<'_> {
         let (store, view) = (self.store.clone(), self.view.clone());
         let put =
             move || store.put_entries(&view, origin.as_deref().map_or(Append::No, Append::From), entries);
-        Ok(background::spawn(put).await??)
+        Ok(background::spawn_for(self.offer.verdicts, put).await??)
     }
 
     async fn records(&self) -> Result<(), Error> {
@@ -140,7 +140,7 @@ impl Fetch<'_> {
         });
         let verified = pages.map_ok(|page| {
             let view = self.view.clone();
-            let verified = background::spawn(move || verify_records(&view, &page));
+            let verified = background::spawn_for(self.offer.verdicts, move || verify_records(&view, &page));
             async { verified.await? }
         });
         let (mut verified, mut last) = (verified.try_buffered(threads()).boxed(), None);
@@ -154,7 +154,7 @@ impl Fetch<'_> {
             }
             self.history.check_room()?;
             let (store, view) = (self.store.clone(), self.view.clone());
-            background::spawn(move || store.put_records(&view, records)).await??;
+            background::spawn_for(self.offer.verdicts, move || store.put_records(&view, records)).await??;
         }
         Ok(())
     }

@@ -132,13 +132,14 @@ impl Handle {
             (self.store_or_create()?, local.view.epoch(), local.has_whole_ledger());
         local.copies.check_all().await?;
         let (last, before) = (local.ledger.last(), store.state(epoch));
+        let size = local.ledger.state().log.size();
         // Behind another member's log the own one may have verdicts anywhere.
         let is_own = before.origin.as_ref() == Some(&local.name);
         let mut next = if is_own { before.proved_until + 1 } else { 1 };
         loop {
             self.check_room()?;
             let (store, local) = (store.clone(), Arc::clone(local));
-            let copied = background::spawn(move || {
+            let copied = background::spawn_for(size, move || {
                 let entries = local.read(next, last)?;
                 let count = entries.len() as u64;
                 store.put_entries(&local.view, Append::From(&local.name), entries)?;

@@ -309,14 +309,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         drop(Folder::open(&path, &identity("alpha", 1)).unwrap());
-        fs::write(path.join(IDENTITY), br#"{"format": 6, "shape": "unknown"}"#).unwrap();
+        fs::write(path.join(IDENTITY), br#"{"format": 7, "shape": "unknown"}"#).unwrap();
         let newer = Folder::open(&path, &identity("alpha", 1)).unwrap_err();
-        assert_eq!(newer, Error::Format { path: path.clone(), expected: 5, found: 6 });
+        assert_eq!(newer, Error::Format { path: path.clone(), expected: 6, found: 7 });
         assert!(newer.to_string().ends_with("use the version that wrote it, or a newer one"), "{newer}");
         fs::write(path.join(IDENTITY), br#"{"format": 3}"#).unwrap();
         let older = Folder::open(&path, &identity("alpha", 1)).unwrap_err().to_string();
         assert!(
-            older.contains("has format 3, this fairpostd knows 5") && older.contains("a new cluster"),
+            older.contains("has format 3, this fairpostd knows 6") && older.contains("a new cluster"),
             "{older}"
         );
         for damaged in ["", "{", r#"{"format":4,"node":"alpha","cluster":"00"}"#] {

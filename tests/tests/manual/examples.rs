@@ -55,12 +55,11 @@ fn prometheus_and_the_proxy_name_the_ports_and_hosts_of_the_servers() {
         let metrics = config.metrics_listen.unwrap();
         assert!(proxy.contains(&format!("proxy_pass http://{metrics};")), "{metrics}");
         assert!(
-            firewall.contains(&format!("define servers = {{ {}, ", config.listen.port())),
+            firewall.contains(&format!("tcp dport {} accept", config.listen.port())),
             "{}",
             config.listen
         );
     }
-    assert!(firewall.contains("tcp dport $servers accept"));
     assert!(proxy.contains("listen 9443 ssl;") && firewall.contains("tcp dport 9443 "));
 }
 

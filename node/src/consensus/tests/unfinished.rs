@@ -113,7 +113,7 @@ async fn a_snapshot_tells_the_clusters_level() {
     leader.add(7, Some(leader.world.command(5, Verdict::Withdrawn).into())).await;
     let machine = machine(&returning, &[&leader]);
     send(&leader, &machine, usize::MAX).await.1.unwrap().install().await.unwrap();
-    assert_eq!(returning.ledger.level(&returning.world.view), Level::NEWEST);
+    assert_eq!(returning.ledger.level(&returning.world.view), Level::SECOND);
     assert_eq!(returning.records(), leader.records());
     // Versions that know no levels don't open it any more.
     let identity = std::fs::read_to_string(returning.path().join("node.json")).unwrap();

@@ -10,7 +10,7 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
     let mut frontier = Frontier::new();
     let logged = |(number, sequence): (&u8, u64)| {
         let (exchange, time) = (world.exchange(*number), after(sequence));
-        let leaf = Leaf { exchange, ..world.leaf(0, Verdict::Released, time) };
+        let leaf = Leaf { exchange, ..world.leaf(1, Verdict::Released, time) };
         frontier.push(leaf.hash());
         let ballot =
             |member: &usize| Ballot { vote: world.vote(*member, sequence, |_| ()), leaves: vec![0xff] };
