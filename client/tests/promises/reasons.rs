@@ -18,17 +18,7 @@ fn root() -> PathBuf {
 
 /// The services that clients ask, and the sources below node/src/api that reject their calls.
 const SERVICES: [(&str, &[&str]); 6] = [
-    (
-        "exchange",
-        &[
-            "admission",
-            "../contact",
-            "../members/error.rs",
-            "exchange.rs",
-            "watch.rs",
-            "../epochs/elsewhere.rs",
-        ],
-    ),
+    ("exchange", &["admission", "../contact", "../members/error.rs", "exchange.rs", "watch.rs", "exchange"]),
     ("cluster", &["cluster.rs"]),
     ("revocations", &["revoked.rs"]),
     ("admin", &["admin.rs", "alarms.rs", "blame.rs", "level.rs", "revocation.rs"]),
@@ -37,7 +27,7 @@ const SERVICES: [(&str, &[&str]); 6] = [
 ];
 
 /// What members hear of each other, and of tokens that are handed in.
-const MEMBERS: [&str; 4] = ["peer.rs", "peers.rs", "raft.rs", "tokens.rs"];
+const MEMBERS: [&str; 5] = ["engines.rs", "peer.rs", "peers.rs", "raft.rs", "tokens.rs"];
 
 /// The reasons that the Rust sources at this path put into an ErrorInfo.
 fn given(path: &Path) -> BTreeSet<String> {
