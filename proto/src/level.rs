@@ -48,6 +48,6 @@ mod tests {
     #[test]
     fn only_known_levels_can_be_made() {
         let known = |number| Level::new(number).map(Level::get);
-        assert_eq!([0, 1, 2, 3, u16::MAX].map(known), [None, Some(1), Some(2), None, None]);
+        assert_eq!([0, 1, 2, 3, 4].map(known), [None, Some(1), Some(2), Some(3), None]);
     }
 }

@@ -23,7 +23,8 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
             token: has_tokens.then(|| world.token(&exchange, Verdict::Released).to_bytes()),
             acknowledgements: Vec::new(),
         };
-        let entry = Entry { sequence, time, log_size, log_root, leaves: vec![leaf], votes };
+        let mut entry = Entry { sequence, time, log_size, log_root, leaves: vec![leaf], votes };
+        entry.votes.sort_by_key(|ballot| *ballot.vote.signer());
         LoggedEntry { entry, kept: vec![kept] }
     };
     numbers.iter().zip(1..).map(logged).collect()
