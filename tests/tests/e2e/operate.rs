@@ -110,7 +110,7 @@ fn passphrase(cluster: &Cluster, name: &str, text: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_steps_down_and_a_node_is_drained_without_a_client_noticing() {
-    tokio::time::timeout(Duration::from_secs(900), leaving()).await.expect("told in time");
+    tokio::time::timeout(Duration::from_secs(900), Box::pin(leaving())).await.expect("told in time");
 }
 
 async fn leaving() {
