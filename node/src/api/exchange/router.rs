@@ -7,7 +7,7 @@
 //! | belongs to the newest epoch that runs here | that engine |
 //! | has its verdict in this member's history | the history |
 //! | belongs to an earlier epoch that still runs here | that engine |
-//! | is of any other epoch | [another member](super::forward) |
+//! | is of any other epoch | another member (`forward`) |
 //!
 //! # Guarantees
 //!
