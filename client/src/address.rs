@@ -28,6 +28,12 @@ pub enum Error {
         /// What was typed.
         found: String,
     },
+    /// Several addresses stand where one is expected.
+    #[error("{found:?} names several addresses, and only one is accepted here")]
+    Several {
+        /// What was typed.
+        found: String,
+    },
     /// It is no address.
     #[error(transparent)]
     Address(#[from] AddressError),
@@ -37,6 +43,9 @@ pub enum Error {
 pub fn read(typed: &str) -> Result<Address, Error> {
     let typed = typed.trim();
     let named = typed.strip_suffix('>').and_then(|typed| typed.rsplit_once('<'));
+    if named.is_some_and(|(name, address)| hides_address(name, address)) {
+        return Err(Error::Several { found: typed.chars().take(SHOWN).collect() });
+    }
     let text = named.map_or(typed, |(_, address)| address.trim());
     let found = || text.chars().take(SHOWN).collect();
     let Some((local, domain)) = text.rsplit_once('@') else { return Ok(Address::parse(text)?) };
@@ -50,6 +59,25 @@ pub fn read(typed: &str) -> Result<Address, Error> {
     }
     let domain = idna::domain_to_ascii_strict(domain).map_err(|_| Error::Domain { found: found() })?;
     Ok(Address::parse(&format!("{local}@{domain}"))?)
+}
+
+/// Whether what stands in the place of a display name holds another address, outside of quotes (RFC 5322 §3.4).
+fn hides_address(name: &str, address: &str) -> bool {
+    if name.trim().eq_ignore_ascii_case(address.trim()) {
+        return false;
+    }
+    let (mut is_quoted, mut is_escaped, mut has_at) = (false, false, false);
+    for char in name.chars() {
+        match char {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' => is_quoted = !is_quoted,
+            '@' if !is_quoted => return true,
+            '@' => has_at = true,
+            _ => {}
+        }
+    }
+    is_quoted && has_at
 }
 
 #[cfg(test)]
@@ -70,6 +98,22 @@ mod tests {
             ("anna@example.org.", "anna@example.org"),
         ] {
             assert_eq!(read(typed).map(|address| address.to_string()).as_deref(), Ok(address), "{typed}");
+        }
+    }
+
+    #[test]
+    fn a_list_is_not_its_last_address() {
+        for list in [
+            "A <a@example.net>, B <b@example.net>",
+            "a@example.net; B <b@example.net>",
+            "\"A\" <a@example.net>, \"B\" <b@example.net>",
+            "\"A <a@example.net>, B <b@example.net>",
+        ] {
+            assert!(matches!(read(list), Err(Error::Several { .. })), "{list}");
+        }
+        assert!(read("a@example.net,b@example.net").is_err());
+        for name in ["Muster, Ben", "\"Ben \\\" @ home\"", "B@example.net"] {
+            assert_eq!(read(&format!("{name} <b@example.net>")).unwrap().as_str(), "b@example.net");
         }
     }
 
