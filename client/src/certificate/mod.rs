@@ -79,12 +79,13 @@ pub struct Certificate<'c> {
     trust: &'c Trust,
     language: Language,
     subject: Option<&'c str>,
+    is_undeliverable: bool,
 }
 
 impl<'c> Certificate<'c> {
     /// A certificate of what `proof` proves to those who trust `trust`, in English and without a subject.
     pub const fn new(proof: &'c Proof, trust: &'c Trust) -> Self {
-        Self { proof, trust, language: Language::English, subject: None }
+        Self { proof, trust, language: Language::English, subject: None, is_undeliverable: false }
     }
 
     /// The same in another language.
@@ -97,6 +98,13 @@ impl<'c> Certificate<'c> {
     #[must_use]
     pub const fn subject(self, subject: &'c str) -> Self {
         Self { subject: Some(subject), ..self }
+    }
+
+    /// The same for a mail that the sender's provider withdrew because it could not be delivered. The proof does not
+    /// show the reason, so the page marks it as the provider's statement. Other verdicts are not affected.
+    #[must_use]
+    pub const fn undeliverable(self) -> Self {
+        Self { is_undeliverable: true, ..self }
     }
 
     /// Writes the PDF with the proof inside, and without the mail.

@@ -33,7 +33,7 @@ pub(super) struct Row {
 /// All of the page.
 pub(super) fn blocks(facts: &Facts) -> Vec<Block> {
     let texts = facts.language.texts();
-    let outcome = texts.outcome(facts.verdict);
+    let outcome = texts.outcome(facts.verdict, facts.is_undeliverable);
     let mail = match facts.mail {
         Mail::Absent => texts.absent,
         Mail::Readable => texts.readable,
@@ -67,7 +67,7 @@ fn rows(facts: &Facts) -> Vec<Row> {
     let recipient = facts.recipient_authority.as_ref();
     let recipient = recipient.map(|authority| (texts.certified)(authority, &facts.to));
     rows.extend([
-        row(texts.outcome(facts.verdict).recorded, texts.moment(facts.recorded)),
+        row(texts.outcome(facts.verdict, facts.is_undeliverable).recorded, texts.moment(facts.recorded)),
         row(texts.deadline, texts.moment(facts.expires)),
         row(texts.created, format!("{} ({})", texts.moment(facts.created), texts.created_note)),
         row(texts.recipient, recipient.unwrap_or_else(|| texts.nobody.to_owned())),

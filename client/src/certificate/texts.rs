@@ -60,6 +60,8 @@ pub(super) struct Texts {
     pub(super) refused: Outcome,
     pub(super) expired: Outcome,
     pub(super) withdrawn: Outcome,
+    /// Withdrawn by the sender's provider, which could not deliver it.
+    pub(super) undeliverable: Outcome,
     pub(super) from: &'static str,
     pub(super) to: &'static str,
     pub(super) subject: &'static str,
@@ -95,11 +97,12 @@ pub(super) struct Texts {
 }
 
 impl Texts {
-    pub(super) const fn outcome(&self, verdict: Verdict) -> &Outcome {
+    pub(super) const fn outcome(&self, verdict: Verdict, is_undeliverable: bool) -> &Outcome {
         match verdict {
             Verdict::Released => &self.released,
             Verdict::Refused => &self.refused,
             Verdict::Expired => &self.expired,
+            Verdict::Withdrawn if is_undeliverable => &self.undeliverable,
             Verdict::Withdrawn => &self.withdrawn,
         }
     }
@@ -158,11 +161,22 @@ const ENGLISH: Texts = Texts {
         heading: "Withdrawn",
         sentence: |from, to| {
             format!(
-                "{from} called off this mail to {to} before it was accepted. Nobody can ever open the mail."
+                "This mail from {from} to {to} was withdrawn before it was accepted. Nobody can ever open the mail."
             )
         },
         recorded: "Withdrawn",
         not_proved: &["that the mail was sent, or that it arrived."],
+    },
+    undeliverable: Outcome {
+        heading: "Withdrawn as undeliverable",
+        sentence: |from, to| {
+            format!(
+                "The sender's provider withdrew this mail from {from} to {to} because it could not be delivered. \
+                 Nobody can ever open the mail."
+            )
+        },
+        recorded: "Withdrawn",
+        not_proved: &["who withdrew the mail, and why: that is the provider's statement."],
     },
     from: "From",
     to: "To",
@@ -248,11 +262,23 @@ const GERMAN: Texts = Texts {
         heading: "Zurückgezogen",
         sentence: |from, to| {
             format!(
-                "{from} hat diese E-Mail an {to} zurückgezogen, bevor sie angenommen wurde. Niemand kann die E-Mail mehr öffnen."
+                "Diese E-Mail von {from} an {to} wurde zurückgezogen, bevor sie angenommen wurde. Niemand kann die \
+                 E-Mail mehr öffnen."
             )
         },
         recorded: "Zurückgezogen",
         not_proved: &["dass die E-Mail abgeschickt wurde oder ankam."],
+    },
+    undeliverable: Outcome {
+        heading: "Als unzustellbar zurückgezogen",
+        sentence: |from, to| {
+            format!(
+                "Der Anbieter des Absenders hat diese E-Mail von {from} an {to} zurückgezogen, weil sie nicht \
+                 zugestellt werden konnte. Niemand kann die E-Mail mehr öffnen."
+            )
+        },
+        recorded: "Zurückgezogen",
+        not_proved: &["wer die E-Mail zurückgezogen hat und warum: Das ist die Angabe des Anbieters."],
     },
     from: "Von",
     to: "An",
@@ -339,11 +365,23 @@ const ITALIAN: Texts = Texts {
         heading: "Ritirata",
         sentence: |from, to| {
             format!(
-                "{from} ha ritirato questa e-mail a {to} prima che fosse accettata. Nessuno potrà mai aprire l'e-mail."
+                "Questa e-mail da {from} a {to} è stata ritirata prima che fosse accettata. Nessuno potrà mai \
+                 aprire l'e-mail."
             )
         },
         recorded: "Ritirata",
         not_proved: &["che l'e-mail sia stata spedita o sia arrivata."],
+    },
+    undeliverable: Outcome {
+        heading: "Ritirata perché non recapitabile",
+        sentence: |from, to| {
+            format!(
+                "Il fornitore del mittente ha ritirato questa e-mail da {from} a {to} perché non è stato possibile \
+                 consegnarla. Nessuno potrà mai aprire l'e-mail."
+            )
+        },
+        recorded: "Ritirata",
+        not_proved: &["chi abbia ritirato l'e-mail e perché: è una dichiarazione del fornitore."],
     },
     from: "Da",
     to: "A",

@@ -34,7 +34,11 @@ pub(super) fn document(facts: &Facts, proof: &[u8], sealed: Option<Vec<u8>>) -> 
     let date = date(facts.recorded);
     document.set_metadata(
         Metadata::new()
-            .title(format!("{}: {}", texts.title, texts.outcome(facts.verdict).heading))
+            .title(format!(
+                "{}: {}",
+                texts.title,
+                texts.outcome(facts.verdict, facts.is_undeliverable).heading
+            ))
             .language(facts.language.code().to_owned())
             .creator("Fairpost".to_owned())
             .creation_date(date),

@@ -160,7 +160,9 @@ pub(crate) const fn meaning(verdict: Verdict) -> &'static str {
         Verdict::Released => {
             "the recipient accepted in time: it can open the mail, and the sender can prove it"
         }
-        Verdict::Withdrawn => "the sender called it off: nobody can ever open this mail",
+        Verdict::Withdrawn => {
+            "it was withdrawn by the sender or the sender's provider: nobody can ever open this mail"
+        }
         Verdict::Refused => "the recipient declined: nobody can ever open this mail",
         Verdict::Expired => "no acceptance was recorded in time: nobody can ever open this mail",
     }
