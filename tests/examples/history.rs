@@ -22,7 +22,7 @@ use fairpost_tests::report::{median, profile, put_section};
 use fairpost_tests::{Cluster, Filling, Settings, begun, binary, fill_with_tokens, peak_memory};
 use rand::rngs::OsRng;
 
-/// How often the bound and `backup verify` are measured, by turns.
+/// How often each rate is measured.
 const TURNS: usize = 3;
 /// So many exchanges are in an entry.
 const BLOCK: usize = 64;
@@ -33,7 +33,7 @@ const SAMPLE: usize = 4096;
 const BATCH: usize = 1024;
 /// The foreground load.
 const CLIENTS: usize = 64;
-const LOAD_SECONDS: u64 = 8;
+const LOAD_SECONDS: u64 = 5;
 /// How often a member is asked what it holds, and how long that may stay the same.
 const POLL: Duration = Duration::from_millis(100);
 const STALLED: Duration = Duration::from_secs(600);
@@ -172,12 +172,21 @@ async fn catch_up(cluster: &mut Cluster) -> anyhow::Result<Run> {
 
 /// The rate of new verdicts without a catch-up and during one, as a sentence.
 async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
-    let load = async |cluster: &Cluster| {
+    let turn = async |cluster: &Cluster| {
         let words = format!("bench --clients {CLIENTS} --seconds {LOAD_SECONDS} --no-proof -o json");
         let ended = cluster.ctl(&words).await?;
         ensure!(ended.code == Some(0), "{ended:?}");
         let report: serde_json::Value = serde_json::from_slice(&ended.out)?;
         report.get("exchanges_per_second").and_then(serde_json::Value::as_f64).context("no rate")
+    };
+    // The first turn warms connections and caches up: right after a change they are cold.
+    let load = async |cluster: &Cluster| {
+        turn(cluster).await?;
+        let mut rates = Vec::new();
+        for _ in 0..TURNS {
+            rates.push(turn(cluster).await?);
+        }
+        anyhow::Ok(median(rates))
     };
     let settled = async |cluster: &Cluster, epoch| {
         for member in 0..4 {
@@ -201,7 +210,7 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
         if has_lasted { "" } else { " The catch-up ended before the load did, so this is too high." };
     Ok(format!(
         "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a newcomer catches \
-         up: {:.2} of its rate.{caveat}",
+         up: {:.2} of its rate. Each is the median of {TURNS} turns of {LOAD_SECONDS} s.{caveat}",
         during / without
     ))
 }

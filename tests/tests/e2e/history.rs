@@ -16,8 +16,13 @@ use fairpost_api::v1::{
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, member_channel, open, prove};
-use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
+use fairpost_tests::{
+    Cluster, Filling, People, Settings, begun, eventually, fill_with_tokens, mail, member_channel, open,
+    prove,
+};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Server};
 use tonic::{Request, Response, Status};
 
@@ -25,6 +30,8 @@ use crate::epochs::approved;
 use crate::loss::ctl;
 
 const HOUR: Span = Span::from_seconds(3600);
+/// Pieces of 256 KiB: more than one batch that a member stores, and less than two.
+const STALL_AFTER_PIECES: usize = 10;
 
 /// A cluster with a mail that has its proof.
 async fn with_a_mail() -> (Cluster, People, SealedMail) {
@@ -125,15 +132,42 @@ async fn a_damaged_old_epoch_stops_nothing() {
     proves_alone(&mut cluster, 0, &people, &mut sealed).await;
 }
 
-/// Offers more than an honest member has, and sends its log with another recipient's address.
-struct ByzantineSource(HistoryClient<Channel>);
+/// Offers more than an honest member has, so that it is asked first.
+struct ByzantineSource {
+    honest: HistoryClient<Channel>,
+    fault: Fault,
+}
+
+enum Fault {
+    /// Sends its log with another recipient's address.
+    Forges,
+    /// Falls silent after some megabytes of a whole log, and reports behind which entry each request begins.
+    Stalls(UnboundedSender<u64>),
+}
+
+impl ByzantineSource {
+    /// Takes the place of n4.
+    async fn serve(cluster: &mut Cluster, fault: Fault) -> JoinHandle<impl Send + use<>> {
+        cluster.stop(3).await.unwrap();
+        let config = Config::load(&cluster.nodes[3].config).unwrap();
+        let identity = fairpost_ops::operator::read_key(&config.identity).unwrap();
+        let source =
+            Self { honest: HistoryClient::new(member_channel(cluster, &identity, 1).unwrap()), fault };
+        let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
+        let (listener, tls) =
+            (tokio::net::TcpListener::bind(config.listen).await, server_config(&credentials));
+        let incoming =
+            Incoming::new(listener.unwrap(), Arc::new(tls.unwrap().into()), IncomingOptions::default());
+        tokio::spawn(Server::builder().serve_with_incoming(HistoryServer::new(source), incoming))
+    }
+}
 
 #[tonic::async_trait]
 impl History for ByzantineSource {
     type ExportLogStream = BoxStream<'static, Result<ExportEvidenceResponse, Status>>;
 
     async fn get_holdings(&self, _: Request<GetHoldingsRequest>) -> Result<Response<Holdings>, Status> {
-        let mut holdings = self.0.clone().get_holdings(GetHoldingsRequest {}).await?.into_inner();
+        let mut holdings = self.honest.clone().get_holdings(GetHoldingsRequest {}).await?.into_inner();
         holdings.epochs.iter_mut().for_each(|holding| holding.verdicts += 100);
         Ok(Response::new(holdings))
     }
@@ -142,7 +176,14 @@ impl History for ByzantineSource {
         &self,
         asked: Request<ExportLogRequest>,
     ) -> Result<Response<Self::ExportLogStream>, Status> {
-        let log = self.0.clone().export_log(asked.into_inner()).await?.into_inner();
+        let after = asked.get_ref().after_sequence;
+        let log = self.honest.clone().export_log(asked.into_inner()).await?.into_inner();
+        if let Fault::Stalls(requests) = &self.fault {
+            let _ = requests.send(after);
+            let stalled =
+                |log: tonic::Streaming<_>| log.take(STALL_AFTER_PIECES).chain(stream::pending()).boxed();
+            return Ok(Response::new(if after == 0 { stalled(log) } else { log.boxed() }));
+        }
         let forged = log.map_ok(|mut piece| {
             let address = b"recipient@example.org";
             if let Some(place) = piece.records.windows(address.len()).position(|bytes| bytes == address) {
@@ -164,15 +205,7 @@ impl History for ByzantineSource {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_byzantine_source_cannot_spoil_history() {
     let (mut cluster, people, mut sealed) = with_a_past_epoch().await;
-    cluster.stop(3).await.unwrap();
-    let config = Config::load(&cluster.nodes[3].config).unwrap();
-    let identity = fairpost_ops::operator::read_key(&config.identity).unwrap();
-    let source = ByzantineSource(HistoryClient::new(member_channel(&cluster, &identity, 1).unwrap()));
-    let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
-    let (listener, tls) = (tokio::net::TcpListener::bind(config.listen).await, server_config(&credentials));
-    let incoming =
-        Incoming::new(listener.unwrap(), Arc::new(tls.unwrap().into()), IncomingOptions::default());
-    let serving = tokio::spawn(Server::builder().serve_with_incoming(HistoryServer::new(source), incoming));
+    let serving = ByzantineSource::serve(&mut cluster, Fault::Forges).await;
 
     cluster.stop(0).await.unwrap();
     fs::remove_dir_all(cluster.data(0).join("history")).unwrap();
@@ -184,4 +217,43 @@ async fn a_byzantine_source_cannot_spoil_history() {
     eventually("a fetch from each kind of member", has_tried_both).await.unwrap();
     serving.abort();
     proves_alone(&mut cluster, 0, &people, &mut sealed).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_catch_up_resumes_after_a_crash() {
+    const EXCHANGES: usize = 2000;
+    let mut cluster =
+        Cluster::make(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
+    let filling = Filling { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
+    fill_with_tokens(&cluster.path(), filling).await.unwrap();
+    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    for node in 0..4 {
+        cluster.ready(node).await.unwrap();
+    }
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
+    let (requests, mut requested) = unbounded_channel();
+    let serving = ByzantineSource::serve(&mut cluster, Fault::Stalls(requests)).await;
+    cluster.stop(0).await.unwrap();
+    fs::remove_dir_all(cluster.data(0).join("history")).unwrap();
+    cluster.launch(0).unwrap();
+    let proofs = async |cluster: &Cluster| {
+        let holdings = cluster.status(0).await.ok()?.history?.epochs;
+        Some(holdings.iter().find(|holding| holding.epoch == 0)?.proofs as usize)
+    };
+    let stored =
+        eventually("a first batch", async || proofs(&cluster).await.filter(|proofs| *proofs > 0)).await;
+    assert!(stored.unwrap() < EXCHANGES);
+    assert_eq!(requested.recv().await, Some(0));
+
+    cluster.kill(0).unwrap();
+    cluster.launch(0).unwrap();
+    let resumed = eventually("a second request", async || requested.try_recv().ok()).await.unwrap();
+    assert!(resumed > 0, "it began again");
+    eventually("the whole epoch", async || proofs(&cluster).await.filter(|proofs| *proofs == EXCHANGES))
+        .await
+        .unwrap();
+    serving.abort();
 }
