@@ -56,6 +56,16 @@ groups:
           description: "{{ $value | humanizePercentage }} of all tries to {{ $labels.task }} have failed within half an hour. They are tried again."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaytasksfail"
 
+      - alert: FairpostGatewayRelayRefuses
+        # Retries are up to an hour apart, so the window is longer than that.
+        expr: sum by (job, instance) (increase(fairpost_gateway_relay_refusals_total[70m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Postfix refuses {{ $labels.instance }} of {{ $labels.job }}"
+          description: "Postfix has answered with a 5xx that is about the gateway, not about a mail. Invitations and notifications are retried; codes are not sent."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayrelayrefuses"
+
       - alert: FairpostGatewayDeferred
         expr: sum by (job) (rate(fairpost_gateway_submissions_total{code=~"4.."}[15m])) > 0
         for: 15m

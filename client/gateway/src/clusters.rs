@@ -4,36 +4,24 @@
 //! servers are long gone.
 
 use std::collections::HashSet;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::convert::Infallible;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use fairpost::{Client, Trust, client, trust};
+use fairpost::{Client, Identity, Trust, client, trust};
+use futures::future::join_all;
 use rand::Rng as _;
-use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::Gateway;
+use crate::config::Cluster as Settings;
 
 const DAY: Duration = Duration::from_secs(86_400);
-
-/// A cluster in the configuration.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub struct Settings {
-    /// Its name here. It stands in the database: it must stay.
-    pub name: String,
-    /// Its trust file.
-    pub trust: PathBuf,
-    /// Its part of the new mails. 0: it gets none, and those that it has reach their end.
-    #[serde(default = "default_weight")]
-    pub weight: u32,
-}
-
-const fn default_weight() -> u32 {
-    1
-}
+/// How long a submission waits to hear whether a certificate was revoked.
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a cluster that did not answer that is not asked again.
+const REVOCATION_BACKOFF: Duration = Duration::from_secs(10);
 
 /// A cluster, and the way to ask it.
 pub struct Cluster {
@@ -41,12 +29,25 @@ pub struct Cluster {
     pub name: String,
     /// Asks it.
     pub client: Client,
+    /// When it last failed to answer about a revocation.
+    silent_at: Mutex<Option<Instant>>,
 }
 
 impl Cluster {
     /// Its genesis and views, as far as the gateway has followed it.
     pub fn trust(&self) -> Arc<Trust> {
         self.client.known_trust()
+    }
+
+    async fn is_revoked(&self, identity: &Identity) -> Option<bool> {
+        let silent_at = || self.silent_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if silent_at().is_some_and(|at| at.elapsed() < REVOCATION_BACKOFF) {
+            return None;
+        }
+        let answer = timeout(REVOCATION_TIMEOUT, Box::pin(self.client.revocation(identity))).await;
+        let is_revoked = answer.ok().and_then(Result::ok).map(|revoked| revoked.is_some());
+        *silent_at() = is_revoked.is_none().then(Instant::now);
+        is_revoked
     }
 }
 
@@ -66,28 +67,29 @@ impl Clusters {
             let trust = trust::load(trust).with_context(|| format!("the cluster {name:?}"))?;
             let trust = trust::newest(data, trust);
             let client = Client::new(trust, client::Options::default())?;
-            Ok((Cluster { name: name.clone(), client }, *weight))
+            Ok((Cluster { name: name.clone(), client, silent_at: Mutex::default() }, *weight))
         });
         Ok(Self(clusters.collect::<anyhow::Result<_>>()?))
     }
 
-    /// Asks each cluster once a day who its members are now, until the gateway ends.
-    pub async fn follow(gateway: Arc<Gateway>) {
-        let following = async {
-            loop {
-                for Cluster { name, client, .. } in gateway.clusters.iter() {
-                    let newest = client.latest_trust().await;
-                    if let Err(error) = trust::keep(&gateway.config.data, &newest) {
-                        tracing::warn!(cluster = name, "who its members are now can't be kept: {error}");
-                    }
+    /// Asks each cluster once a day who its members are now, and keeps the answer in `data`.
+    pub async fn follow(&self, data: &Path) -> Infallible {
+        loop {
+            for Cluster { name, client, .. } in self.iter() {
+                let newest = client.latest_trust().await;
+                if let Err(error) = trust::keep(data, &newest) {
+                    tracing::warn!(cluster = name, "its newest trust file can't be saved: {error}");
                 }
-                sleep(DAY).await;
             }
-        };
-        tokio::select! {
-            () = following => {}
-            () = gateway.stopping() => {}
+            sleep(DAY).await;
         }
+    }
+
+    /// Whether any cluster has revoked this identity's certificate; none if that is not known. Submission needs no
+    /// quorum, so a cluster that does not answer at once is not waited for.
+    pub async fn is_revoked(&self, identity: &Identity) -> Option<bool> {
+        let answers = join_all(self.iter().map(|cluster| cluster.is_revoked(identity))).await;
+        if answers.contains(&Some(true)) { Some(true) } else { (!answers.contains(&None)).then_some(false) }
     }
 
     /// The cluster for a new mail.

@@ -8,6 +8,7 @@
 
 mod bucket;
 mod content;
+mod encrypted;
 mod folder;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use tokio::task::spawn_blocking;
 
 use bucket::{Bucket, Keys};
 pub use content::Content;
+pub use encrypted::EncryptedFiles;
 use folder::Folder;
 
 /// The longest part of a name between slashes, in bytes: file systems take 255.
@@ -52,6 +54,11 @@ impl Files {
         let path = place.into();
         let folder = spawn_blocking(move || Folder::open(path)).await??;
         Ok(Self(Arc::new(Place::Folder(folder))))
+    }
+
+    /// A directory that is only read, and so need not be writable.
+    pub(crate) fn read_only(directory: &std::path::Path) -> Self {
+        Self(Arc::new(Place::Folder(Folder(directory.to_owned()))))
     }
 
     /// Stores a file under this name, synced, whole or not at all. One that is there is replaced.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use tokio::sync::watch;
 
-use crate::api;
+use crate::cards::Cards;
 use crate::clusters::Clusters;
 use crate::config::Config;
 use crate::customers::Customers;
-use crate::directory::Cards;
-use crate::relay::Relay;
+use crate::smtp::Relay;
 use crate::store::Store;
 use crate::vault::Vault;
+use crate::webhooks::Webhooks;
 
 /// One gateway: its configuration, its store, and whom it talks to. Shared by all of its parts.
 pub struct Gateway {
@@ -21,19 +21,19 @@ pub struct Gateway {
     /// Mails, deliveries, tasks and files.
     pub store: Store,
     /// The clusters that decide.
-    pub clusters: Clusters,
+    pub clusters: Arc<Clusters>,
     /// The identities of the provider's customers.
     pub customers: Customers,
     /// The cards of recipients who are no customers.
     pub cards: Cards,
     /// The way to Postfix.
     pub relay: Relay,
-    /// The way back to Postfix for incoming mail.
+    /// The way to Postfix for what outsiders wrote, where nothing is signed.
     pub inbound_relay: Relay,
     /// Encrypts what nobody but this gateway may read.
     pub vault: Vault,
     /// Calls customers' programs.
-    pub webhooks: api::Webhooks,
+    pub webhooks: Webhooks,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -45,12 +45,13 @@ impl Gateway {
     /// What can't be opened, by its name in the configuration.
     pub async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
         let vault = Vault::open(&config.keys, &config.recovery).context("keys")?;
-        let store = Store::open(&config.database(), &config.files()).await?;
-        let clusters = Clusters::open(&config.clusters, &config.data).context("clusters")?;
-        let customers = Customers::new(&config, store.clone(), vault.clone()).context("customers")?;
-        let cards = Cards::open(&config.cards, &store).await.context("cards")?;
+        let store = Store::open(&config.database(), &config.files(), vault.clone()).await?;
+        let clusters = Arc::new(Clusters::open(&config.clusters, &config.data).context("clusters")?);
+        let customers = Customers::new(&config, store.clone(), vault.clone(), Arc::clone(&clusters))
+            .context("customers")?;
+        let cards = Cards::new(&config.cards, &store).context("cards")?;
         let (relay, inbound_relay) = (Relay::new(&config.relay), Relay::for_inbound(&config.relay));
-        let webhooks = api::Webhooks::open(config.api.as_ref(), &store, &vault).await.context("api")?;
+        let webhooks = Webhooks::new(config.api.as_ref(), &store, &vault).context("api")?;
         let (is_stopping, _) = watch::channel(false);
         Ok(Arc::new(Self {
             config,

@@ -3,55 +3,62 @@
 //! # Specification
 //!
 //! ```text
-//! Anna's mail program ─▶ Postfix ─LMTP▶ submission: seals, one mail for each recipient ─SMTP▶ Postfix ─▶ Ben's mailbox
+//! Anna's mail program ─▶ Postfix ─LMTP▶ lmtp: seals, one mail for each recipient ─SMTP▶ Postfix ─▶ Ben's mailbox
 //! Ben's browser ─▶ pickup: who writes, what signing means ─▶ a code from his mailbox ─▶ receipt ─▶ cluster ─▶ the mail
-//! cluster's verdict ─▶ receipts ─SMTP▶ Postfix ─▶ Anna's inbox, with the certificate
+//! cluster's verdict ─▶ queue ─SMTP▶ Postfix ─▶ Anna's inbox, with the certificate
 //! ```
 //!
-//! | room | its job |
+//! The layers, top down. A module imports only from those below it, which `tools/check-deps` enforces.
+//!
+//! | module | its job |
 //! |---|---|
-//! | [`submission`] | takes mails from Postfix, refuses what can't be certified, seals; also takes bounces, and sealed mails for customers |
-//! | [`store`] | what is known of each mail, and each task that is left |
-//! | [`tasks`] | does what is left, once it is due; whoever dies leaves its tasks to the next |
-//! | [`relay`] | hands mails to Postfix |
-//! | [`receipts`] | asks clusters for verdicts, and tells senders |
-//! | [`pickup`] | the recipient's pages |
-//! | [`directory`] | recipients' cards: this provider's for others, and others' for this one |
-//! | [`api`] | HTTP for programs, and webhooks |
-//! | [`run`], [`check`], [`metrics`], [`demo`] | starts and ends the parts; finds what is wrong; counts; shows it all on one machine |
-//! | [`customers`], [`clusters`], [`vault`] | people's identities, the clusters, and the key under which secrets are kept |
+//! | [`check`], [`demo`] | finds what is wrong; shows all parts on one machine |
+//! | [`run`], [`backup`] | starts and stops the parts; copies the data |
+//! | [`lmtp`], [`api`], [`pickup`], [`well_known`], [`monitor`] | front ends: Postfix, programs, recipients, other providers, Prometheus |
+//! | [`queue`] | runs tasks: deliver, poll, withdraw, notify, clean up |
+//! | [`certify`] | seals and stores a mail, for `lmtp` and `api` |
+//! | [`gateway`] | the shared context |
+//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`authority`] | outgoing adapters |
+//! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
+//! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | what depends on nothing of the above |
 //!
 //! # Guarantees
 //!
-//! - What was answered with 250 is stored, synced, and reaches an end: a mail's stage and its next tasks change in one transaction
-//!   ([`store::Store::complete`]).
-//! - An original is kept nowhere: what lies on disk of a mail is sealed.
+//! - What was answered with 250 is stored, synced, and reaches an end: a mail's stage and its next tasks change in one
+//!   transaction ([`store::Store::complete`]).
+//! - An original is kept nowhere. What is stored of a mail is sealed, and encrypted for the gateway's keys.
 
 pub mod api;
 pub mod authority;
+pub mod backup;
+pub mod cards;
+pub mod certify;
 pub mod check;
 pub mod clusters;
 pub mod config;
 pub mod customers;
 pub mod demo;
-pub mod directory;
+mod dsn;
 pub mod files;
 pub mod gateway;
+pub mod i18n;
 mod internet;
+pub mod lmtp;
 pub mod metrics;
+pub mod model;
+pub mod monitor;
 pub mod pickup;
-pub mod receipts;
+pub mod queue;
 mod recent;
-pub mod relay;
 pub mod run;
+pub mod smtp;
 pub mod store;
-pub mod submission;
-pub mod tasks;
 #[cfg(test)]
 mod testing;
-pub mod texts;
 mod this_machine;
 pub mod vault;
+pub mod webhooks;
+pub mod well_known;
 
 pub use config::Config;
 pub use gateway::Gateway;

@@ -2,10 +2,10 @@
 //!
 //! One file for each verb; what they do is in the library.
 
-mod program;
+mod cli;
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    program::main()
+    cli::main()
 }

@@ -1,43 +1,18 @@
-//! What the gateway counts, and the port where it says so and whether it is well.
-//!
-//! # Guarantees
-//!
-//! - No label holds an address, a link or a mail.
-//! - Whoever looks costs the database nothing: mails and tasks are counted now and then, the less often the longer it takes.
-//! - A page in somebody's browser can't read what is here: a request must name a loopback address or `localhost`.
+//! What the gateway counts. No label holds an address, a link or a mail.
 
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use ::metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use anyhow::{Context as _, anyhow};
-use axum::Router;
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
-use axum::middleware;
-use axum::routing::get;
-use fairpost::Span;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use tokio::net::TcpListener;
-use tokio::time::{sleep, timeout};
-
-use crate::{Gateway, authority, this_machine};
 
 /// Upper ends of the buckets of every `_seconds` metric.
 const BUCKETS: [f64; 14] = [1e-3, 3e-3, 10e-3, 30e-3, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0];
-/// A task that should have been done so long ago is overdue.
-pub const OVERDUE: Span = Span::from_seconds(300);
-/// The pause between two counts of mails and tasks.
-const PAUSE: Duration = Duration::from_secs(5);
-/// It is at least so many times as long as the count took.
-const SHARE: u32 = 20;
-/// How long the database may take to say that it is there.
-const PATIENCE: Duration = Duration::from_secs(5);
 /// The answers over LMTP that there usually are: a counter that begins with its first event hides that one.
 const ANSWERS: [u16; 8] = [250, 451, 452, 550, 552, 553, 554, 555];
 /// What is done with mails.
-const TASKS: [&str; 5] = ["deliver", "follow", "withdraw", "notify", "call"];
+pub(crate) const TASKS: [&str; 5] = ["deliver", "follow", "withdraw", "notify", "call"];
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +26,7 @@ pub enum PickUp {
 }
 
 impl PickUp {
-    const ALL: [Self; 3] = [Self::Seen, Self::Accepted, Self::Refused];
+    pub(crate) const ALL: [Self; 3] = [Self::Seen, Self::Accepted, Self::Refused];
 
     const fn name(self) -> &'static str {
         match self {
@@ -104,6 +79,16 @@ pub fn relayed(took: Duration, is_taken: bool) {
     relays(is_taken).increment(1);
 }
 
+/// Postfix has refused the gateway itself, as opposed to one mail.
+pub fn relay_refused() {
+    counter!("fairpost_gateway_relay_refusals_total").increment(1);
+}
+
+/// A mail with a code has bounced.
+pub fn code_bounced() {
+    codes("bounced").increment(1);
+}
+
 fn answers(code: u16) -> ::metrics::Counter {
     counter!("fairpost_gateway_submissions_total", "code" => code.to_string())
 }
@@ -133,7 +118,7 @@ const fn taken(is_taken: bool) -> &'static str {
 }
 
 /// Counts from now on; there is one recorder in a process.
-fn recorder() -> anyhow::Result<&'static PrometheusHandle> {
+pub(crate) fn recorder() -> anyhow::Result<&'static PrometheusHandle> {
     static RECORDER: OnceLock<anyhow::Result<PrometheusHandle>> = OnceLock::new();
     RECORDER.get_or_init(record).as_ref().map_err(|error| anyhow!("{error:#}"))
 }
@@ -167,13 +152,18 @@ fn describe() {
         "time until Postfix has taken a mail"
     );
     describe_counter!("fairpost_gateway_relayed_total", "mails handed to Postfix");
+    describe_counter!(
+        "fairpost_gateway_relay_refusals_total",
+        "5xx replies by Postfix that are about the gateway"
+    );
     describe_counter!("fairpost_gateway_pickups_total", "what recipients did on their pages");
     describe_counter!("fairpost_gateway_codes_total", "codes mailed to recipients, and wrong ones typed");
     describe_counter!("fairpost_gateway_webhooks_total", "calls of customers' programs");
     ANSWERS.into_iter().for_each(|code| answers(code).increment(0));
     TASKS.into_iter().for_each(|task| failures(task).increment(0));
     PickUp::ALL.into_iter().for_each(|event| pickups(event).increment(0));
-    ["sent", "wrong"].into_iter().for_each(|event| codes(event).increment(0));
+    counter!("fairpost_gateway_relay_refusals_total").increment(0);
+    ["sent", "bounced", "wrong"].into_iter().for_each(|event| codes(event).increment(0));
     [true, false].into_iter().for_each(|is_taken| {
         webhooks(is_taken).increment(0);
         relays(is_taken).increment(0);
@@ -182,70 +172,6 @@ fn describe() {
     gauge!("fairpost_gateway_start_time_seconds").set(seconds(fairpost::now()));
 }
 
-fn seconds(time: fairpost::Timestamp) -> f64 {
+pub(crate) fn seconds(time: fairpost::Timestamp) -> f64 {
     time.millis() as f64 / 1e3
 }
-
-/// Serves `/metrics` and `/healthz` at this port until the gateway ends.
-///
-/// # Errors
-///
-/// When the port can't be served any more.
-pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    let recorder = recorder()?;
-    let router = Router::new()
-        .route(
-            "/metrics",
-            get(move || async { ([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()) }),
-        )
-        .route("/healthz", get(health))
-        .layer(middleware::from_fn(this_machine::serve_only))
-        .with_state(Arc::clone(&gateway));
-    let serving = axum::serve(listener, router).with_graceful_shutdown(gateway.stopping());
-    tokio::select! {
-        served = serving => Ok(served?),
-        never = watch(&gateway, recorder) => match never {},
-    }
-}
-
-/// Whether the gateway can take mails: for whoever starts it again, or leads mails to another one.
-async fn health(State(gateway): State<Arc<Gateway>>) -> (StatusCode, &'static str) {
-    match timeout(PATIENCE, gateway.store.backlog(fairpost::now(), OVERDUE)).await {
-        Ok(Ok(_)) => (StatusCode::OK, "ok\n"),
-        _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer; the log says why\n"),
-    }
-}
-
-/// Counts, for ever, what is no event.
-async fn watch(gateway: &Gateway, recorder: &PrometheusHandle) -> std::convert::Infallible {
-    loop {
-        let began = Instant::now();
-        let counted = count(gateway).await;
-        gauge!("fairpost_gateway_healthy").set(if counted.is_ok() { 1 } else { 0 });
-        if let Err(error) = counted {
-            tracing::warn!(%error, "the database does not answer");
-        }
-        recorder.run_upkeep();
-        sleep(PAUSE.max(began.elapsed() * SHARE)).await;
-    }
-}
-
-async fn count(gateway: &Gateway) -> sqlx::Result<()> {
-    for (stage, number) in gateway.store.stages().await? {
-        gauge!("fairpost_gateway_mails", "stage" => stage.name()).set(number as f64);
-    }
-    let (overdue, all) = gateway.store.backlog(fairpost::now(), OVERDUE).await?;
-    gauge!("fairpost_gateway_tasks").set(all as f64);
-    gauge!("fairpost_gateway_tasks_overdue").set(overdue as f64);
-    for (name, folder) in authority::all(&gateway.config) {
-        if let Ok(end) = authority::end(&gateway.config, folder, fairpost::now()) {
-            let name = name.word();
-            gauge!("fairpost_gateway_authority_not_after_timestamp_seconds", "authority" => name)
-                .set(seconds(end));
-        }
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests;

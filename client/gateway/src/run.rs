@@ -11,7 +11,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow};
 use tokio::net::TcpListener;
@@ -19,9 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::clusters::Clusters;
-use crate::store::cleanup;
-use crate::{Config, Gateway, api, directory, metrics, pickup, submission, tasks};
+use crate::{Config, Gateway, api, lmtp, monitor, pickup, queue, well_known};
 
 /// How long parts may take to finish what they have begun.
 const GRACE: Duration = Duration::from_secs(20);
@@ -81,12 +79,12 @@ impl Part {
 
     async fn serve(self, gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
         match self {
-            Self::Submission => submission::serve(gateway, listener).await,
-            Self::Inbound => submission::serve_inbound(gateway, listener).await,
+            Self::Submission => lmtp::serve(gateway, listener).await,
+            Self::Inbound => lmtp::serve_inbound(gateway, listener).await,
             Self::Pickup => pickup::serve(gateway, listener).await,
-            Self::Directory => directory::serve(gateway, listener).await,
+            Self::Directory => well_known::serve(gateway, listener).await,
             Self::Api => api::serve(gateway, listener).await,
-            Self::Metrics => metrics::serve(gateway, listener).await,
+            Self::Metrics => monitor::serve(gateway, listener).await,
         }
     }
 }
@@ -108,19 +106,17 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     data.with_context(|| format!("data = {}", config.data.display()))?;
     let gateway = Gateway::open(config).await?;
     let mut running = JoinSet::new();
-    let (working, removing) = (Arc::clone(&gateway), Arc::clone(&gateway));
+    let (working, maintained) = (Arc::clone(&gateway), Arc::clone(&gateway));
     running.spawn(async move {
-        tasks::work(working).await;
-        ("tasks", Ok(()))
+        queue::work(working, watchdog()).await;
+        ("queue", Ok(()))
     });
     running.spawn(async move {
-        cleanup::work(removing).await;
-        ("cleanup", Ok(()))
-    });
-    let following = Arc::clone(&gateway);
-    running.spawn(async move {
-        Clusters::follow(following).await;
-        ("clusters", Ok(()))
+        tokio::select! {
+            never = Box::pin(queue::cleanup::work(&maintained)) => match never {},
+            never = Box::pin(maintained.clusters.follow(&maintained.config.data)) => match never {},
+            () = maintained.stopping() => ("maintenance", Ok(())),
+        }
     });
     for (part, listener) in listening {
         info!(part = part.key(), address = %listener.local_addr()?, "listens");
@@ -140,10 +136,27 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
             "some work was not finished in time: it is done after the next start"
         );
     }
+    // Whoever copies gateway.db of a stopped gateway gets all of it.
+    if let Ok(Err(error)) = timeout(GRACE, gateway.store.database().checkpoint()).await {
+        warn!(%error, "the write-ahead log can't be checkpointed: keep gateway.db-wal with gateway.db");
+    }
     match ended.transpose()? {
         None => Ok(()),
         Some((name, Ok(()))) => Err(anyhow!("{name} ended by itself")),
         Some((name, Err(error))) => Err(error.context(name)),
+    }
+}
+
+/// Feeds systemd's watchdog, if there is one. The task loop calls it, so a loop that hangs gets the gateway restarted.
+fn watchdog() -> impl FnMut() {
+    let (period, mut fed) = (sd_notify::watchdog_enabled(), None::<Instant>);
+    move || {
+        if period.is_some_and(|period| fed.is_none_or(|fed| fed.elapsed() >= period / 10)) {
+            fed = Some(Instant::now());
+            if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]) {
+                warn!(%error, "the service manager's watchdog can't be fed");
+            }
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 pub(crate) mod postgres;
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use age::secrecy::ExposeSecret as _;
@@ -15,6 +15,9 @@ use fairpost_proto::view::{Constitution, Member, Parameters, View};
 use sqlx::any::install_default_drivers;
 use sqlx::{AnyConnection, Connection as _};
 
+use crate::certify::{Original, certify};
+use crate::model::Mail;
+use crate::vault::Vault;
 use crate::{Config, Gateway};
 
 impl postgres::Server {
@@ -116,4 +119,60 @@ fn cluster(authority: Vec<u8>) -> (Trust, Vec<KeyShare>) {
 fn combine(shares: &[KeyShare], message: &Message) -> Token {
     let signed: Vec<_> = (0..).zip(shares).map(|(index, share)| (index, share.sign(message))).collect();
     threshold::combine(3, &signed).unwrap()
+}
+
+/// A vault with a new key.
+pub(crate) fn vault() -> Vault {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
+    Vault::open(file.path(), &[]).unwrap()
+}
+
+/// Certifies a mail with this subject, and a text that begins with `Text of`.
+pub(crate) async fn send(gateway: &Gateway, from: &str, to: &str, subject: &str) -> Mail {
+    let original = Original {
+        sender: Address::parse(from).unwrap(),
+        recipient: Address::parse(to).unwrap(),
+        mail: format!("From: {from}\r\nSubject: {subject}\r\n\r\nText of {subject}\r\n").into_bytes(),
+        language: None,
+        lifetime: None,
+        key: None,
+        max_bytes: None,
+    };
+    Box::pin(certify(gateway, original)).await.unwrap()
+}
+
+/// The files at or below `path` that contain these bytes.
+pub(crate) fn files_with(path: &Path, needle: impl AsRef<[u8]> + Copy) -> Vec<PathBuf> {
+    if path.is_dir() {
+        let entries = std::fs::read_dir(path).unwrap();
+        return entries.flat_map(|entry| files_with(&entry.unwrap().path(), needle)).collect();
+    }
+    let is_there =
+        std::fs::read(path).unwrap().windows(needle.as_ref().len()).any(|part| part == needle.as_ref());
+    is_there.then(|| path.to_owned()).into_iter().collect()
+}
+
+/// The content of a stored file.
+pub(crate) async fn stored_file(gateway: &Gateway, name: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::io::Read::read_to_end(&mut gateway.store.files().read(name).await.unwrap()?, &mut bytes).unwrap();
+    Some(bytes)
+}
+
+/// The gateway's directory as commit 2a01ecd left it, in `gateway/` of a temporary one.
+pub(crate) fn released_gateway() -> (tempfile::TempDir, Config) {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/2a01ecd/gateway.tar.gz");
+    let mut tar = std::process::Command::new("tar");
+    assert!(
+        tar.args(["--no-same-owner", "-xzf"])
+            .arg(archive)
+            .current_dir(&directory)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let config = Config::read(&directory.path().join("gateway/gateway.toml")).unwrap();
+    (directory, config)
 }

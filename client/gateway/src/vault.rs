@@ -1,14 +1,15 @@
-//! Secrets in the database: encrypted with age, to this gateway's key and to those with which the provider recovers them.
+//! Secrets, subjects and files: encrypted with age, to this gateway's key and to those with which the provider recovers them.
 //!
 //! What is encrypted is an ordinary age file: `age --decrypt -i RECOVERY-KEY` opens it without this program.
 //!
 //! The file with the keys is `age-keygen`'s: one identity a line. Secrets are encrypted for the first, and opened with any of them. So a
 //! key is changed by putting a new one first, and a lost one is replaced by adding a recovery key: nothing has to be encrypted again.
 
-use std::io::{Read as _, Write as _};
+use std::io::{self, BufRead, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use age::stream::StreamReader;
 use age::x25519::{Identity, Recipient};
 use age::{Decryptor, Encryptor};
 use anyhow::{Context as _, anyhow, bail};
@@ -52,12 +53,25 @@ impl Vault {
     ///
     /// When the system gives no random numbers.
     pub fn encrypt(&self, secret: &[u8]) -> anyhow::Result<Vec<u8>> {
-        let recipients = self.recipients.iter().map(|recipient| recipient as &dyn age::Recipient);
         let mut encrypted = Vec::with_capacity(secret.len() + 1024);
-        let mut writer = Encryptor::with_recipients(recipients)?.wrap_output(&mut encrypted)?;
-        writer.write_all(secret)?;
-        writer.finish()?;
+        self.encrypt_stream(secret, &mut encrypted)?;
         Ok(encrypted)
+    }
+
+    /// Encrypts all of `input` into `output`, in constant memory.
+    pub(crate) fn encrypt_stream(&self, mut input: impl Read, output: impl Write) -> anyhow::Result<()> {
+        let recipients = self.recipients.iter().map(|recipient| recipient as &dyn age::Recipient);
+        let mut writer = Encryptor::with_recipients(recipients)?.wrap_output(output)?;
+        io::copy(&mut input, &mut writer)?;
+        writer.finish()?;
+        Ok(())
+    }
+
+    /// A reader of what `input` holds, which decrypts as it goes.
+    pub(crate) fn decrypt_stream<R: BufRead>(&self, input: R) -> anyhow::Result<StreamReader<R>> {
+        let identities = self.identities.iter().map(|identity| identity as &dyn age::Identity);
+        let opened = Decryptor::new_buffered(input).and_then(|decryptor| decryptor.decrypt(identities));
+        opened.context("no key in the file that `keys` names opens this secret")
     }
 
     /// Decrypts what [`Vault::encrypt`] gave.
@@ -66,14 +80,20 @@ impl Vault {
     ///
     /// When it was encrypted for another key, or changed.
     pub fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Zeroizing<Vec<u8>>> {
-        let identities = self.identities.iter().map(|identity| identity as &dyn age::Identity);
-        let opened = Decryptor::new_buffered(encrypted).and_then(|decryptor| decryptor.decrypt(identities));
-        let mut reader = opened.context("no key in the file that `keys` names opens this secret")?;
+        let mut reader = self.decrypt_stream(encrypted)?;
         // Room for all of it: growing would leave copies behind.
         let mut secret = Zeroizing::new(Vec::with_capacity(encrypted.len()));
         reader.read_to_end(&mut secret)?;
         Ok(secret)
     }
+}
+
+/// What every age file begins with.
+pub(crate) const MAGIC: &[u8] = b"age-encryption.org/v1\n";
+
+/// Whether a vault wrote these bytes. Version 0.1.0-2 stored some things in the clear.
+pub(crate) fn is_encrypted(bytes: &[u8]) -> bool {
+    bytes.starts_with(MAGIC)
 }
 
 fn read_identities(text: &str) -> anyhow::Result<Vec<Identity>> {

@@ -187,3 +187,22 @@ tests:
       - eval_time: 45m
         alertname: FairpostGatewayAuthorityExpiry
         exp_alerts: []
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_relay_refusals_total{job="mail-gateway", instance="g1"}', values: '0x20 1x40'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: FairpostGatewayRelayRefuses
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, instance: g1, severity: critical}
+            exp_annotations:
+              summary: "Postfix refuses g1 of mail-gateway"
+              description: "Postfix has answered with a 5xx that is about the gateway, not about a mail. Invitations and notifications are retried; codes are not sent."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayrelayrefuses"
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_relay_refusals_total{job="mail-gateway", instance="g1"}', values: '3x60'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: FairpostGatewayRelayRefuses
+        exp_alerts: []

@@ -62,7 +62,20 @@ impl Browser {
         String::from_utf8(self.load(below, Some(form)).await).unwrap()
     }
 
+    /// Sends a form that is answered with an error page, and returns that page.
+    pub(crate) async fn send_in_vain(&self, below: &str, form: &str) -> String {
+        let loaded = self.curl(below, Some(form)).await;
+        assert!(!loaded.status.success(), "{}{below}: {loaded:?}", self.link);
+        String::from_utf8(loaded.stdout).unwrap()
+    }
+
     async fn load(&self, below: &str, form: Option<&str>) -> Vec<u8> {
+        let loaded = self.curl(below, form).await;
+        assert!(loaded.status.success(), "{}{below}: {loaded:?}", self.link);
+        loaded.stdout
+    }
+
+    async fn curl(&self, below: &str, form: Option<&str>) -> std::process::Output {
         let cookies: PathBuf = self.folder.path().join("cookies");
         let mut curl = Command::new("curl");
         curl.args([
@@ -79,8 +92,6 @@ impl Browser {
         if let Some(form) = form {
             curl.args(["--data", form]);
         }
-        let loaded = curl.kill_on_drop(true).output().await.unwrap();
-        assert!(loaded.status.success(), "{}{below}: {loaded:?}", self.link);
-        loaded.stdout
+        curl.kill_on_drop(true).output().await.unwrap()
     }
 }

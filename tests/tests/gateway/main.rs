@@ -11,6 +11,7 @@
 mod answered;
 mod browser;
 mod checked;
+mod customers;
 mod gateway;
 mod inbound;
 mod killed;

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use fairpost_tests::postfix::MailServer;
-use fairpost_tests::{Cluster, Settings, run};
+use fairpost_tests::{Cluster, Ended, Settings, run};
 use tempfile::TempDir;
 
 use super::gateway::{Environment, Gateway};
@@ -39,6 +39,12 @@ impl Site {
         let gateway = Gateway::new(&config, mails.ports.others[0], environment);
         gateway.launch();
         Self { cluster, mails, gateway, folder, keys: keys.to_owned() }
+    }
+
+    /// Runs `fairpost-gateway` with this site's configuration.
+    pub(crate) async fn command(&self, arguments: &[&str]) -> Ended {
+        let config = self.folder.path().join("gateway.toml").display().to_string();
+        run("fairpost-gateway", [arguments, &["--config", &config]].concat(), b"").await.unwrap()
     }
 
     /// A second gateway, as on another machine: with the same keys, authority and configuration. It listens at the same ports of this address.

@@ -20,22 +20,22 @@ fn named(name: &str, steps: Vec<Step>) -> impl Iterator<Item = (String, Step)> {
     steps.into_iter().map(move |step| (name.to_owned(), step))
 }
 
-/// All steps of a page, behind those of the section that it begins after.
-fn steps(name: &str) -> Vec<(String, Step)> {
-    let page = parse(name, &read(name));
+/// All steps of a page or of one section, behind those of the sections that the page begins after.
+fn steps(name: &str, wanted: Option<&str>) -> Vec<(String, Step)> {
+    let text = read(name);
     let mut all = Vec::new();
-    if let Some(after) = page.after {
-        let (before, wanted) = after.split_once('#').expect("a page begins after a section");
-        let before = format!("docs/{before}");
-        let text = section(&read(&before), wanted).unwrap_or_else(|| panic!("{before} has no {wanted}"));
-        all.extend(named(&before, parse(&before, &text).steps));
+    if let Some(after) = parse(name, &text).after {
+        let (before, section) = after.split_once('#').expect("a page begins after a section");
+        all = steps(&format!("docs/{before}"), Some(section));
     }
-    all.extend(named(name, page.steps));
+    let part =
+        wanted.map(|wanted| section(&text, wanted).unwrap_or_else(|| panic!("{name} has no {wanted}")));
+    all.extend(named(name, parse(name, part.as_ref().unwrap_or(&text)).steps));
     all
 }
 
 async fn holds(name: &str) {
-    let steps = steps(name);
+    let steps = steps(name, None);
     assert!(steps.iter().any(|(page, _)| page == name), "{name} has no commands");
     if let Err(problem) = host::run(&steps).await {
         panic!("{problem}");
@@ -61,6 +61,7 @@ pages! {
     guide: "docs/guide.md",
     auditing: "docs/auditing.md",
     gateway: "docs/gateway.md",
+    gateway_operation: "docs/gateway-operation.md",
 }
 
 /// All pages in this folder and below it, by their paths in the project.

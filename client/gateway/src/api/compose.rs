@@ -24,7 +24,7 @@ use utoipa::ToSchema;
 
 use super::problem::Problem;
 use super::repeats::Attempt;
-use crate::store::mails::domain;
+use crate::model::domain;
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
 const LONGEST_TEXT: usize = 900;

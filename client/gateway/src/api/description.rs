@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 
 use super::problem::{self, Code, Problem};
-use super::webhooks::{self, Event};
-use super::{Route, hand_in, mails, routes};
-use crate::store::mails::Stage;
+use super::{Route, hand_in, mails, routes, webhooks};
+use crate::model::{Event, Stage};
 
 #[derive(OpenApi)]
 #[openapi(

@@ -10,14 +10,13 @@ use fairpost::{Address, Span};
 use serde::Deserialize;
 
 use super::compose::{Composed, NewMail};
-use super::keys::{Key, Owner};
-use super::mails::MailObject;
 use super::problem::{Code, Problem};
 use super::repeats::{Answer, Attempt, HEADER, once};
 use super::{Shared, body, parameters, whole_mail};
+use crate::certify::{Original, Refusal, certify};
 use crate::clusters::Clusters;
-use crate::submission::certify::{Original, Refusal, certify};
-use crate::texts::Language;
+use crate::i18n::Language;
+use crate::model::{Key, MailObject, Owner, is_same};
 
 /// The media type of a whole mail.
 const WHOLE_MAIL: &str = "message/rfc822";
@@ -40,8 +39,8 @@ struct Wishes {
 #[utoipa::path(post, path = "/v1/mails", operation_id = "send_mail", tag = "Mails",
     params(
         ("to" = Option<String>, Query, description = "Who receives; for `message/rfc822`, whose own header does not count.", example = "ben@example.net"),
-        ("days" = Option<u32>, Query, description = "How many days the recipient has to accept; for `message/rfc822`.", example = 7),
-        ("language" = Option<String>, Query, description = "The language in which the recipient is asked: `en`, `de` or `it`; for `message/rfc822`.", example = "de"),
+        ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON it may stand here or in the body.", example = 7),
+        ("language" = Option<String>, Query, description = "The language in which the recipient is asked: `en`, `de` or `it`. With JSON it may stand here or in the body.", example = "de"),
         ("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours, and one mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
     ),
     request_body(content((NewMail = "application/json"), (String = "message/rfc822", example = "From: anna@example.org\r\nTo: ben@example.net\r\nSubject: Notice\r\n\r\nJune.\r\n"))),
@@ -76,7 +75,7 @@ pub(super) async fn hand_in(
         };
         let mut original = tokio::task::spawn_blocking(read).await.map_err(Problem::internal)??;
         drop(room);
-        original.key = idempotency_key;
+        (original.key, original.max_bytes) = (idempotency_key, Some(max_bytes));
         let mail = Box::pin(certify(&api.gateway, original)).await.map_err(refused)?;
         Answer::new(StatusCode::CREATED, Some(format!("/v1/mails/{}", mail.id)), &MailObject::new(&mail))
     };
@@ -92,13 +91,23 @@ fn read(
 ) -> Result<Original, Problem> {
     let (composed, days, language) = if is_json {
         let new: NewMail = body::parse(spool)?;
-        let (days, language) = (new.days, new.language.clone());
-        (new.compose(attempt)?, days, language)
+        let days = either("days", new.days, wishes.days)?;
+        let language = either("language", new.language.clone(), wishes.language)?;
+        let composed = new.compose(attempt)?;
+        if wishes
+            .to
+            .as_deref()
+            .map(recipient)
+            .transpose()?
+            .is_some_and(|to| !is_same(&to, &composed.recipient))
+        {
+            return Err(conflict("to"));
+        }
+        (composed, days, language)
     } else {
         let missing = "Say who receives: `POST /v1/mails?to=ben@example.net`. The mail's own header may name others, too.";
         let to = wishes.to.ok_or_else(|| Problem::field("to", missing))?;
-        let recipient =
-            fairpost::address::read(&to).map_err(|error| Problem::field("to", format!("{error}.")))?;
+        let recipient = recipient(&to)?;
         let (sender, mail) = whole_mail::read(spool, attempt)?;
         (Composed { sender, recipient, mail }, wishes.days, wishes.language)
     };
@@ -109,7 +118,31 @@ fn read(
     let lifetime = days.map(|days| Span::from_seconds(u64::from(days) * DAY));
     let Composed { sender, recipient, mail } = composed;
     let sender = own_sender(owner, sender)?;
-    Ok(Original { sender, recipient, mail, language: language.transpose()?, lifetime, key: None })
+    Ok(Original {
+        sender,
+        recipient,
+        mail,
+        language: language.transpose()?,
+        lifetime,
+        key: None,
+        max_bytes: None,
+    })
+}
+
+fn recipient(typed: &str) -> Result<Address, Problem> {
+    fairpost::address::read(typed).map_err(|error| Problem::field("to", format!("{error}.")))
+}
+
+/// A value that can stand in the body or in the query.
+fn either<T: PartialEq>(field: &str, in_body: Option<T>, in_query: Option<T>) -> Result<Option<T>, Problem> {
+    match (in_body, in_query) {
+        (Some(in_body), Some(in_query)) if in_body != in_query => Err(conflict(field)),
+        (in_body, in_query) => Ok(in_body.or(in_query)),
+    }
+}
+
+fn conflict(field: &str) -> Problem {
+    Problem::field(field, "The query and the body give different values: give it once.")
 }
 
 /// How long any cluster lets a recipient accept.

@@ -10,88 +10,19 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use fairpost::spool::Spool;
-use fairpost::{Protocol, Timestamp};
+
 use futures::stream;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::keys::{Key, Owner};
 use super::problem::{Code, Problem};
 use super::{Shared, parameters};
-use crate::store::Store;
-use crate::store::mails::{Mail, Stage, millis};
-use crate::store::tasks::Task;
+use crate::model::{Key, Mail, MailObject, Stage, Task};
 
 /// The most mails in one answer.
 const MOST: u32 = 100;
 /// How many there are if nothing is said.
 const USUAL: u32 = 20;
-
-/// A certified mail: one recipient, one verdict.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[schema(as = Mail)]
-pub(super) struct MailObject {
-    /// Its id.
-    #[schema(example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
-    id: String,
-    /// Where it stands. All but `sealed` and `sent` are ends: a mail reaches one of them, once.
-    #[schema(example = "accepted")]
-    stage: &'static str,
-    /// Who sends.
-    #[schema(format = Email, example = "anna@example.org")]
-    from: String,
-    /// Who receives.
-    #[schema(format = Email, example = "ben@example.net")]
-    to: String,
-    /// The subject.
-    #[schema(example = "Notice of termination")]
-    subject: String,
-    /// The Message-ID of the sender's own mail; null if it has none. Receipts answer to it.
-    #[schema(required, example = "<5f0c6f3e@example.org>")]
-    message_id: Option<String>,
-    /// When it was sealed.
-    #[schema(format = DateTime, example = "2026-03-02T09:30:00Z")]
-    created: String,
-    /// Until when it can be accepted.
-    #[schema(format = DateTime, example = "2026-03-05T09:30:00Z")]
-    expires: String,
-    /// When its end was recorded; null before.
-    #[schema(required, format = DateTime, example = "2026-03-02T11:02:41Z")]
-    decided: Option<String>,
-    /// Why it could not be delivered, in the words of a mail server; null if there is nothing to say.
-    #[schema(required, example = "552 5.2.2 mailbox full")]
-    detail: Option<String>,
-    /// `CMP2`: nobody but sender and recipient can read it. `CMP1`: the recipient had no card, and reads on the provider's page.
-    #[schema(example = "CMP2")]
-    protocol: String,
-    /// The exchange that the cluster decides on, as it stands in proof and certificate.
-    #[schema(example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
-    exchange: String,
-}
-
-impl MailObject {
-    /// A mail as it stands.
-    pub(super) fn new(mail: &Mail) -> Self {
-        let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        Self {
-            id: mail.id.clone(),
-            stage: mail.stage.name(),
-            from: mail.sender.to_string(),
-            to: mail.recipient.to_string(),
-            subject: mail.subject.clone(),
-            message_id: text(&mail.message_id),
-            created: mail.created.to_string(),
-            expires: mail.expires.to_string(),
-            decided: mail.decided.as_ref().map(Timestamp::to_string),
-            detail: text(&mail.detail),
-            protocol: match mail.protocol {
-                Protocol::Cmp1 => "CMP1".to_owned(),
-                Protocol::Cmp2 => "CMP2".to_owned(),
-            },
-            exchange: mail.exchange.clone(),
-        }
-    }
-}
 
 /// A list of mails.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -142,32 +73,11 @@ pub(super) async fn list(
         read.ok_or_else(|| Problem::field("cursor", "This is no cursor: give `next` of the answer before."))
     });
     let before = cursor.transpose()?.unwrap_or((i64::MAX, String::new()));
-    let mut mails = page(&api.gateway.store, &key.owner, stage.transpose()?, before, limit + 1).await?;
+    let mut mails = api.gateway.store.mails_of(&key.owner, stage.transpose()?, before, limit + 1).await?;
     let is_more = mails.len() > limit as usize;
     mails.truncate(limit as usize);
-    let next = mails.last().filter(|_| is_more).map(|last| format!("{}-{}", millis(last.created), last.id));
+    let next = mails.last().filter(|_| is_more).map(|last| format!("{}-{}", last.created.millis(), last.id));
     Ok(Json(MailList { mails: mails.iter().map(MailObject::new).collect(), next }))
-}
-
-async fn page(
-    store: &Store,
-    owner: &Owner,
-    stage: Option<Stage>,
-    before: (i64, String),
-    limit: u32,
-) -> sqlx::Result<Vec<Mail>> {
-    let column = match owner {
-        Owner::Address(_) => "sender",
-        Owner::Domain(_) => "domain",
-    };
-    let query = format!(
-        "SELECT * FROM mails WHERE {column} = $1 AND (created, id) < ($2, $3) AND (stage = $4 OR $4 = '') \
-         ORDER BY created DESC, id DESC LIMIT $5"
-    );
-    let query = sqlx::query(&query).bind(owner.to_string()).bind(before.0).bind(before.1);
-    let rows =
-        query.bind(stage.map_or("", Stage::name)).bind(i64::from(limit)).fetch_all(store.pool()).await?;
-    rows.iter().map(Mail::from_row).collect()
 }
 
 /// Ask for a mail

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `hand_in` | takes mails, as fields or whole |
 //! | `mails` | lists and withdraws them, gives certificates |
-//! | `webhooks` | calls customers' programs when something becomes of a mail |
+//! | `webhooks` | manages the endpoints that hear what becomes of mails |
 //! | [`keys`] | says whose mails a program may send and see |
 //! | `repeats` | does a request once that comes twice |
 //! | `description` | `/v1/openapi.json` |
@@ -15,13 +15,14 @@
 //!
 //! # Guarantees
 //!
-//! - A mail comes in by [`certify`](crate::submission::certify::certify) as one from a mail program does, and once that is answered it is stored.
+//! - A mail comes in by [`certify`](crate::certify::certify) as one from a mail program does, and once that is answered it is stored.
 //! - A key sees its owner's mails. Of others it does not learn that they are there (`others_mails_are_not_found`).
 
 mod body;
 mod compose;
 mod description;
 mod hand_in;
+mod input;
 pub mod keys;
 mod limits;
 mod mails;
@@ -30,7 +31,6 @@ mod repeats;
 mod webhooks;
 mod whole_mail;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -43,44 +43,18 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::routing::{MethodRouter, delete, get, post};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use crate::Gateway;
-use keys::Keys;
+use crate::config::Api as Settings;
+use input::Input;
 use limits::Limits;
 use problem::{Code, Problem};
-pub use webhooks::{Webhooks, call};
 
 /// So many mails are put together in memory at a time.
 const COMPOSING: usize = 4;
-
-/// The table `[api]`.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub struct Settings {
-    /// Where it listens, for the provider's web server, which speaks TLS.
-    pub listen: SocketAddr,
-    /// The largest mail in bytes. Postfix must take 37 % more on the way out.
-    #[serde(default = "default_max_bytes")]
-    pub max_bytes: u64,
-    /// How often one key may ask each minute, on each gateway.
-    #[serde(default = "default_requests_per_minute")]
-    pub requests_per_minute: u32,
-    /// Places in the provider's own network that webhooks may call as well, each with scheme, host and port: `http://crm.internal:8080`. Any
-    /// customer can have them called.
-    #[serde(default)]
-    pub internal_webhooks: Vec<String>,
-}
-
-const fn default_max_bytes() -> u64 {
-    18_000_000
-}
-
-const fn default_requests_per_minute() -> u32 {
-    600
-}
 
 /// Serves the API at this port until the gateway ends.
 ///
@@ -88,7 +62,7 @@ const fn default_requests_per_minute() -> u32 {
 ///
 /// When the port can't be served any more, or the database can't be written.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    let router = router(Arc::clone(&gateway)).await?;
+    let router = router(Arc::clone(&gateway))?;
     Ok(axum::serve(listener, router).with_graceful_shutdown(gateway.stopping()).await?)
 }
 
@@ -96,23 +70,28 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 struct Api {
     gateway: Arc<Gateway>,
     settings: Settings,
-    keys: Keys,
+
     limits: Limits,
     composing: Semaphore,
 }
 
 type Shared = Arc<Api>;
 
-async fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
+fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let settings = gateway.config.api.clone().context("the configuration has no table [api]")?;
-    repeats::create(&gateway.store).await?;
-    let keys = Keys::open(&gateway.store).await?;
+
     let limits = Limits::new(settings.requests_per_minute);
-    let api = Arc::new(Api { gateway, settings, keys, limits, composing: Semaphore::new(COMPOSING) });
+    let api = Arc::new(Api { gateway, settings, limits, composing: Semaphore::new(COMPOSING) });
     let (mut open, mut closed) = (Router::new(), Router::new());
     for route in routes() {
         let router = if route.is_open { &mut open } else { &mut closed };
-        *router = std::mem::take(router).route(route.path, route.handler);
+        let mut handler = route.handler;
+        if !route.is_open {
+            let input = route.input;
+            handler =
+                handler.route_layer(middleware::from_fn(move |request, next| input.check(request, next)));
+        }
+        *router = std::mem::take(router).route(route.path, handler);
     }
     let closed = closed.route_layer(middleware::from_fn_with_state(Arc::clone(&api), authenticate));
     let router = open.merge(closed).fallback(unknown_path).method_not_allowed_fallback(unknown_method);
@@ -128,10 +107,12 @@ struct Route {
     problems: &'static [Code],
     /// Whether it is for those who have no key.
     is_open: bool,
+    input: Input,
 }
 
 /// What can go wrong with each request that needs a key.
-const ANYWHERE: &[Code] = &[Code::Unauthorized, Code::TooManyRequests, Code::InternalError];
+const ANYWHERE: &[Code] =
+    &[Code::InvalidRequest, Code::Unauthorized, Code::TooManyRequests, Code::InternalError];
 
 impl Route {
     fn new(
@@ -140,7 +121,15 @@ impl Route {
         handler: MethodRouter<Shared>,
         problems: &'static [Code],
     ) -> Self {
-        Self { method, path, handler, problems, is_open: false }
+        Self { method, path, handler, problems, is_open: false, input: Input::default() }
+    }
+
+    fn with_query(self) -> Self {
+        Self { input: Input { has_query: true, ..self.input }, ..self }
+    }
+
+    fn with_body(self) -> Self {
+        Self { input: Input { has_body: true, ..self.input }, ..self }
     }
 
     fn open(path: &'static str, handler: MethodRouter<Shared>, problems: &'static [Code]) -> Self {
@@ -155,11 +144,10 @@ impl Route {
 
 fn routes() -> Vec<Route> {
     use Code::{
-        AlreadyDecided, IdempotencyKeyReused, InvalidField, InvalidRequest, MailRefused, NotFound, NotReady,
-        RequestUnderWay, SenderNotAllowed, TooLarge, TooManyWebhooks, Unavailable, UnsupportedMediaType,
+        AlreadyDecided, IdempotencyKeyReused, InvalidField, MailRefused, NotFound, NotReady, RequestUnderWay,
+        SenderNotAllowed, TooLarge, TooManyWebhooks, Unavailable, UnsupportedMediaType,
     };
     const MAIL: &[Code] = &[
-        InvalidRequest,
         SenderNotAllowed,
         RequestUnderWay,
         TooLarge,
@@ -170,7 +158,6 @@ fn routes() -> Vec<Route> {
         Unavailable,
     ];
     const WEBHOOK: &[Code] = &[
-        InvalidRequest,
         RequestUnderWay,
         TooManyWebhooks,
         TooLarge,
@@ -180,8 +167,8 @@ fn routes() -> Vec<Route> {
     ];
     const FILE: &[Code] = &[NotFound, NotReady];
     vec![
-        Route::new(Method::POST, "/v1/mails", post(hand_in::hand_in), MAIL),
-        Route::new(Method::GET, "/v1/mails", get(mails::list), &[InvalidRequest, InvalidField]),
+        Route::new(Method::POST, "/v1/mails", post(hand_in::hand_in), MAIL).with_query().with_body(),
+        Route::new(Method::GET, "/v1/mails", get(mails::list), &[InvalidField]).with_query(),
         Route::new(Method::GET, "/v1/mails/{id}", get(mails::show), &[NotFound]),
         Route::new(
             Method::POST,
@@ -192,7 +179,7 @@ fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/v1/mails/{id}/certificate", get(mails::certificate), FILE),
         Route::new(Method::GET, "/v1/mails/{id}/proof", get(mails::proof), FILE),
         Route::new(Method::GET, "/v1/mails/{id}/sealed", get(mails::sealed), FILE),
-        Route::new(Method::POST, "/v1/webhooks", post(webhooks::add), WEBHOOK),
+        Route::new(Method::POST, "/v1/webhooks", post(webhooks::add), WEBHOOK).with_body(),
         Route::new(Method::GET, "/v1/webhooks", get(webhooks::list), &[]),
         Route::new(Method::GET, "/v1/webhooks/{id}", get(webhooks::show), &[NotFound]),
         Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound]),
@@ -210,7 +197,7 @@ async fn authenticate(
 ) -> Result<Response, Problem> {
     let advice = "Send the header `Authorization: Bearer fp_…` with a key from your provider.";
     let secret = bearer(request.headers()).ok_or_else(|| Problem::new(Code::Unauthorized, advice))?;
-    let key = api.keys.find(secret).await?.ok_or_else(|| {
+    let key = keys::find(api.gateway.store.database(), secret).await?.ok_or_else(|| {
         Problem::new(Code::Unauthorized, format!("This key is wrong, or was revoked. {advice}"))
     })?;
     api.limits.count(&key.id, Instant::now())?;

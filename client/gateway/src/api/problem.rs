@@ -210,8 +210,8 @@ impl Problem {
     }
 }
 
-impl From<sqlx::Error> for Problem {
-    fn from(error: sqlx::Error) -> Self {
+impl From<crate::store::Error> for Problem {
+    fn from(error: crate::store::Error) -> Self {
         Self::internal(error)
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! | the same key comes again | answer |
 //! |---|---|
-//! | with the same request, which was answered | that answer, for [`KEPT`], with `Idempotent-Replayed: true` |
+//! | with the same request, which was answered | that answer, for a day, with `Idempotent-Replayed: true` |
 //! | with the same request, which is under way | 409 `request_under_way` |
 //! | with another request | 422 `idempotency_key_reused` |
 //!
@@ -25,26 +25,11 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use sqlx::Row as _;
 
-use super::keys::Owner;
 use super::problem::{Code, Problem};
 use crate::Gateway;
-use crate::store::Store;
-use crate::store::mails::{millis, time};
+use crate::model::Owner;
 
-const SCHEMA: &str = "
-CREATE TABLE IF NOT EXISTS api_requests (
-    name TEXT PRIMARY KEY,
-    request TEXT NOT NULL,
-    created BIGINT NOT NULL,
-    lease BIGINT NOT NULL,
-    answer {bytes}
-);
-CREATE INDEX IF NOT EXISTS api_requests_by_time ON api_requests (created)";
-
-/// How long answers are kept.
-pub(super) const KEPT: Span = Span::from_seconds(86_400);
 /// How long a request may be under way. After that its gateway is taken for dead.
 pub(super) const LEASE: Span = Span::from_seconds(60);
 /// The longest key.
@@ -92,10 +77,6 @@ impl IntoResponse for Answer {
         }
         response
     }
-}
-
-pub(super) async fn create(store: &Store) -> anyhow::Result<()> {
-    store.create(SCHEMA).await
 }
 
 /// What is known of a request.
@@ -159,59 +140,46 @@ fn attempt(name: &str, created: Timestamp) -> Attempt {
 }
 
 async fn begin(gateway: &Gateway, name: &str, request: &str, now: Timestamp) -> Result<Known, Problem> {
-    let pool = gateway.store.writer();
-    let over = millis(now) - millis(Timestamp::EPOCH.plus(KEPT));
-    sqlx::query("DELETE FROM api_requests WHERE created < $1").bind(over).execute(pool).await?;
-    let lease = millis(now.plus(LEASE));
-    let insert = "INSERT INTO api_requests (name, request, created, lease) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
-    let insert = sqlx::query(insert).bind(name).bind(request).bind(millis(now)).bind(lease);
-    if insert.execute(pool).await?.rows_affected() > 0 {
+    let (store, lease) = (&gateway.store, now.plus(LEASE));
+    store.remove_old_requests(now).await?;
+    if store.add_request(name, request, now, lease).await? {
         return Ok(Known::Ours(attempt(name, now)));
     }
-    let under_way = |until: i64| {
-        let wait = u64::try_from(until - millis(now)).unwrap_or_default().div_ceil(1000).max(1);
-        let detail = "The first request with this Idempotency-Key has no answer yet. Ask again with the same key, as Retry-After says.";
-        Problem::new(Code::RequestUnderWay, detail).retry_after(wait.min(5))
+    let under_way = |until: Timestamp| {
+        let wait = until.millis().saturating_sub(now.millis()).div_ceil(1000).clamp(1, 5);
+        let detail = "The first request with this Idempotency-Key has no answer yet. Ask again with the same key, as \
+                      Retry-After says.";
+        Problem::new(Code::RequestUnderWay, detail).retry_after(wait)
     };
-    let row =
-        sqlx::query("SELECT * FROM api_requests WHERE name = $1").bind(name).fetch_optional(pool).await?;
     // It was refused just now, and is gone.
-    let Some(row) = row else { return Err(under_way(millis(now))) };
-    if row.try_get::<String, _>("request")? != request {
+    let Some(stored) = store.request(name).await? else { return Err(under_way(now)) };
+    if stored.digest != request {
         let detail =
             "This Idempotency-Key was used for another request. Take a new one for each new request.";
         return Err(Problem::new(Code::IdempotencyKeyReused, detail));
     }
-    if let Some(answer) = row.try_get::<Option<Vec<u8>>, _>("answer")? {
-        let answer = gateway.vault.decrypt(&answer).map_err(Problem::internal)?;
+    if let Some(answer) = stored.answer {
         return Ok(Known::Done(serde_json::from_slice(&answer).map_err(Problem::internal)?));
     }
-    let until: i64 = row.try_get("lease")?;
-    if until > millis(now) {
-        return Err(under_way(until));
+    if stored.lease > now {
+        return Err(under_way(stored.lease));
     }
-    let take = "UPDATE api_requests SET lease = $3 WHERE name = $1 AND lease = $2 AND answer IS NULL";
-    let taken = sqlx::query(take).bind(name).bind(until).bind(lease).execute(pool).await?.rows_affected() > 0;
-    if taken { Ok(Known::Ours(attempt(name, time(row.try_get("created")?)))) } else { Err(under_way(lease)) }
+    if store.lease_request(name, stored.lease, lease).await? {
+        Ok(Known::Ours(attempt(name, stored.created)))
+    } else {
+        Err(under_way(lease))
+    }
 }
 
 async fn end(gateway: &Gateway, name: &str, worked: &Result<Answer, Problem>) -> Result<(), Problem> {
-    let pool = gateway.store.writer();
+    let store = &gateway.store;
     match worked {
         Ok(answer) => {
-            // Answers may hold a webhook's secret.
-            let answer = serde_json::to_vec(answer).map_err(Problem::internal)?;
-            let answer = gateway.vault.encrypt(&answer).map_err(Problem::internal)?;
-            let query = sqlx::query("UPDATE api_requests SET answer = $2 WHERE name = $1").bind(name);
-            query.bind(answer).execute(pool).await?;
+            store.answer_request(name, &serde_json::to_vec(answer).map_err(Problem::internal)?).await?
         }
         // Part of it may be done: the next one goes on with the same attempt.
-        Err(problem) if problem.code.status().is_server_error() => {
-            sqlx::query("UPDATE api_requests SET lease = 0 WHERE name = $1").bind(name).execute(pool).await?;
-        }
-        Err(_) => {
-            sqlx::query("DELETE FROM api_requests WHERE name = $1").bind(name).execute(pool).await?;
-        }
+        Err(problem) if problem.code.status().is_server_error() => store.release_request(name).await?,
+        Err(_) => store.remove_request(name).await?,
     }
     Ok(())
 }

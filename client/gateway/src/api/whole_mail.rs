@@ -10,7 +10,7 @@ use mail_parser::MessageParser;
 
 use super::problem::{Code, Problem};
 use super::repeats::Attempt;
-use crate::store::mails::domain;
+use crate::model::domain;
 
 /// The longest header that is read, in bytes.
 const LONGEST_HEADER: u64 = 1 << 20;

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::{Check, Finding, Level};
 use crate::authority::{self, Certified};
-use crate::{Config, clusters};
+use crate::config::{self, Config};
 
 /// A domain that is nobody's (RFC 2606), and that no authority is bound to.
 const ELSEWHERE: &str = "elsewhere.invalid";
@@ -43,12 +43,7 @@ async fn latest(trust: Trust, patience: Duration) -> Trust {
     client.known_trust().as_ref().clone()
 }
 
-async fn reached(
-    check: Check<'_>,
-    cluster: &clusters::Settings,
-    trust: &Trust,
-    patience: Duration,
-) -> Finding {
+async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, patience: Duration) -> Finding {
     match Clock::compare(trust, patience).await {
         Clock::Right if cluster.weight == 0 => check.ok("it answers, and gets no new mails (weight 0)"),
         Clock::Right => check.ok("it answers, and this machine's clock is right"),

@@ -2,27 +2,21 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::time::Duration;
-
-use tokio::time::timeout;
 
 use super::{Check, Finding, Level, there};
-use crate::metrics::OVERDUE;
-use crate::store::Store;
+
 use crate::vault::Vault;
 use crate::{Config, authority, this_machine};
 
 /// An authority whose certificate ends within so many days is to be replaced: clusters that know the next one take a while.
 const SOON: u64 = 180;
-/// How long the database may take to answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let mut checks = vec![keys(config), recovery(config)];
     checks.extend(authority::all(config).map(|(certified, folder)| ends(config, certified, folder)));
     checks.push(data(config));
     if checks.last().is_some_and(|data| data.level <= Level::Note) {
-        checks.push(database(config).await);
+        checks.extend(super::database::look(config).await);
     }
     checks
 }
@@ -31,10 +25,10 @@ fn keys(config: &Config) -> Finding {
     let name = config.keys.display().to_string();
     let check = Check { name: "keys", subject: &name };
     match Vault::open(&config.keys, &config.recovery) {
-        Ok(_) => check.ok("it opens the secrets in the database"),
+        Ok(_) => check.ok("it holds a key, and only its owner may read it"),
         Err(error) => {
-            let advice = "a new gateway gets one from `fairpost-gateway key new`; one that was lost comes back from your safe, or by \
-                          `fairpost-gateway key recover`";
+            let advice = "a new gateway gets one from `fairpost-gateway key new`; if it was lost, put the \
+                          recovery key from your safe in its place";
             check.fails(format!("{error:#}"), advice)
         }
     }
@@ -97,27 +91,4 @@ fn data(config: &Config) -> Finding {
         );
     }
     check.ok("only its owner may look into it")
-}
-
-async fn database(config: &Config) -> Finding {
-    let check =
-        Check { name: "database", subject: if config.database.is_some() { "PostgreSQL" } else { "SQLite" } };
-    if config.database.is_none() && !config.data.join("gateway.db").exists() {
-        return check.is(Level::Note, "there is none yet", "the gateway makes it at its first start");
-    }
-    let advice =
-        "see that it runs and that `database` and `files` are right; the gateway takes no mail without them";
-    let asking = async {
-        let store = Store::open(&config.database(), &config.files()).await?;
-        anyhow::Ok(store.backlog(fairpost::now(), OVERDUE).await?)
-    };
-    match timeout(PATIENCE, asking).await {
-        Ok(Ok((0, all))) => check.ok(format!("it answers; {all} tasks are left, none is overdue")),
-        Ok(Ok((late, all))) => {
-            let advice = "nobody does them: start a gateway that shares this database, or see its log";
-            check.is(Level::Warning, format!("{late} of {all} tasks are overdue"), advice)
-        }
-        Ok(Err(error)) => check.fails(format!("{error:#}"), advice),
-        Err(_) => check.fails("it does not answer", advice),
-    }
 }

@@ -15,6 +15,7 @@
 //! | `milters` | whether what signs the gateway's mails answers, and signs no stranger's |
 
 mod clusters;
+mod database;
 mod files;
 mod milters;
 mod names;

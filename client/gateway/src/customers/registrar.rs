@@ -6,7 +6,6 @@ use anyhow::{Context as _, ensure};
 use fairpost::certificates::CertificateBundle;
 use fairpost::{Address, Identity, Span, Timestamp, address, ca};
 use fairpost_proto::chain::{Anchor, Chain};
-use zeroize::Zeroizing;
 
 use crate::config::Config;
 use crate::vault::Vault;
@@ -23,13 +22,6 @@ pub(super) struct Registrar {
     vault: Vault,
     /// The longest that a cluster gives a recipient to accept.
     longest: Span,
-}
-
-/// An identity that can be used.
-pub(super) struct Certified {
-    pub(super) identity: Identity,
-    /// What is to be stored, encrypted, if it is new or was renewed.
-    pub(super) changed: Option<Vec<u8>>,
 }
 
 impl Registrar {
@@ -53,34 +45,32 @@ impl Registrar {
         identity.chain().is_ok_and(|chain| chain.not_after() >= needed)
     }
 
-    /// The identity that is stored, renewed if it is time; a new one if there is none.
-    pub(super) fn certified(
-        &self,
-        address: &Address,
-        stored: Option<&[u8]>,
-        now: Timestamp,
-    ) -> anyhow::Result<Certified> {
-        let mut identity = match stored {
-            Some(stored) => Identity::from_secret_text(&self.open(stored)?)?,
-            None => Identity::generate(address.clone()),
-        };
-        let is_changed = match self.certify(&mut identity, now) {
-            // The certificate that it has may do for a while, and this machine may have no authority.
-            Err(error) if identity.chain().is_ok_and(|chain| chain.not_after() > now) => {
-                tracing::warn!("the certificate of {address} can't be renewed: {error:#}");
-                false
-            }
-            is_changed => is_changed?,
-        };
-        let text = if is_changed { Some(identity.to_secret_text()?) } else { None };
-        let changed = text.map(|text| self.vault.encrypt(text.as_bytes())).transpose()?;
-        Ok(Certified { identity, changed })
+    /// A new, certified identity.
+    pub(super) fn generate(&self, address: Address, now: Timestamp) -> anyhow::Result<Identity> {
+        let mut identity = Identity::generate(address);
+        self.certify(&mut identity, now)?;
+        Ok(identity)
     }
 
-    /// The text of a stored identity.
-    pub(super) fn open(&self, stored: &[u8]) -> anyhow::Result<Zeroizing<String>> {
-        let secret = self.vault.decrypt(stored)?;
-        Ok(Zeroizing::new(std::str::from_utf8(&secret)?.to_owned()))
+    /// The stored identity with a new certificate; none if it has to do with the one that it has.
+    pub(super) fn renewed(&self, encrypted: &[u8], now: Timestamp) -> anyhow::Result<Option<Identity>> {
+        let mut identity = self.decrypt(encrypted)?;
+        match self.certify(&mut identity, now) {
+            // The certificate that it has may do for a while, and this machine may have no CA.
+            Err(error) if identity.chain().is_ok_and(|chain| chain.not_after() > now) => {
+                tracing::warn!("the certificate of {} can't be renewed: {error:#}", identity.address());
+                Ok(None)
+            }
+            is_changed => Ok(is_changed?.then_some(identity)),
+        }
+    }
+
+    pub(super) fn encrypt(&self, identity: &Identity) -> anyhow::Result<Vec<u8>> {
+        self.vault.encrypt(identity.to_secret_text()?.as_bytes())
+    }
+
+    pub(super) fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Identity> {
+        Ok(Identity::from_secret_text(std::str::from_utf8(&self.vault.decrypt(encrypted)?)?)?)
     }
 
     /// Gives it a certificate that lasts, if it has none from this authority. Gives `false` if it stays as it is.

@@ -1,8 +1,10 @@
 //! Bytes on their way through the gateway: in memory while they are few, else on disk.
 
+use std::fmt;
 use std::fs::File;
-use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, Cursor, Read, Seek, SeekFrom, Write};
 
+use age::stream::StreamReader;
 use fairpost::spool::Spool;
 
 /// So many bytes are kept in memory. Most mails are shorter, and a file for each step would take longer than the step.
@@ -18,6 +20,19 @@ enum Place {
     Spool(Spool),
     /// As it is stored: to be read only.
     File(File),
+    Decrypted(Box<Decrypted>),
+}
+
+/// A long encrypted file, of which only the parts that are read get decrypted.
+struct Decrypted {
+    reader: StreamReader<BufReader<Content>>,
+    size: u64,
+}
+
+impl fmt::Debug for Decrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Decrypted").field("size", &self.size).finish_non_exhaustive()
+    }
 }
 
 impl Content {
@@ -49,6 +64,19 @@ impl Content {
         Ok(bytes.into())
     }
 
+    /// What this reader decrypts, ready to be read from its start.
+    pub(super) fn decrypted(
+        mut reader: StreamReader<BufReader<Self>>,
+        encrypted_size: u64,
+    ) -> io::Result<Self> {
+        if encrypted_size <= MOST as u64 {
+            return Self::of(reader);
+        }
+        let size = reader.seek(SeekFrom::End(0))?;
+        reader.rewind()?;
+        Ok(Self(Place::Decrypted(Box::new(Decrypted { reader, size }))))
+    }
+
     /// A copy of all of it, ready to be read from its start.
     ///
     /// # Errors
@@ -69,6 +97,7 @@ impl Content {
             Place::Memory(bytes) => Ok(bytes.get_ref().len() as u64),
             Place::Spool(spool) => spool.size(),
             Place::File(file) => Ok(file.metadata()?.len()),
+            Place::Decrypted(file) => Ok(file.size),
         }
     }
 
@@ -79,6 +108,7 @@ impl Content {
             Place::Spool(spool) => Ok(spool),
             Place::Memory(bytes) => Spool::of(bytes),
             Place::File(file) => Spool::of(file),
+            Place::Decrypted(file) => Spool::of(file.reader),
         }
     }
 }
@@ -107,6 +137,7 @@ impl Read for Content {
             Place::Memory(bytes) => bytes.read(buffer),
             Place::Spool(spool) => spool.read(buffer),
             Place::File(file) => file.read(buffer),
+            Place::Decrypted(file) => file.reader.read(buffer),
         }
     }
 }
@@ -125,6 +156,7 @@ impl Write for Content {
             Place::Memory(memory) => memory.write(bytes),
             Place::Spool(spool) => spool.write(bytes),
             Place::File(file) => file.write(bytes),
+            Place::Decrypted(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
@@ -139,6 +171,7 @@ impl Seek for Content {
             Place::Memory(bytes) => bytes.seek(to),
             Place::Spool(spool) => spool.seek(to),
             Place::File(file) => file.seek(to),
+            Place::Decrypted(file) => file.reader.seek(to),
         }
     }
 }

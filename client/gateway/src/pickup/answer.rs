@@ -11,12 +11,13 @@ use serde::Deserialize;
 
 use super::codes::{Checked, Codes, Issued};
 use super::look::{self, Problem};
-use super::outside::Request;
+use super::outside::{Request, Route};
 use super::recipient::{self, Answered};
 use super::texts::fill;
 use super::visit::{Standing, Visit, no_mail};
 use super::{code_mail, page, sessions};
 use crate::metrics;
+use crate::smtp::{self, ReturnPath};
 
 /// What the forms hold.
 #[derive(Default, Deserialize)]
@@ -42,12 +43,19 @@ async fn send(visit: &Visit) -> anyhow::Result<Response> {
     let (gateway, link, texts) = (&visit.pickup.gateway, &visit.delivery.link, visit.reader.texts);
     let codes = Codes { store: &gateway.store, vault: &gateway.vault };
     let (status, problem) = match codes.issue(link, visit.now).await? {
-        Issued::Code(code) => {
-            let mail = code_mail::write(visit, &code)?;
-            match visit.pickup.outside.send(&visit.delivery.recipient, mail).await {
+        Issued::Code { code, return_id } => {
+            let (mail, route) =
+                (code_mail::write(visit, &code)?, Route::Signed(ReturnPath::Code(return_id.clone())));
+            match visit.pickup.outside.send(route, &visit.delivery.recipient, mail).await {
                 Ok(()) => {
                     metrics::code_sent();
                     return Ok(look::go(visit, ""));
+                }
+                Err(error @ smtp::Error::Permanent(_)) => {
+                    tracing::warn!(%error, "a code could not be sent");
+                    metrics::code_bounced();
+                    gateway.store.mark_code_bounced(&return_id).await?;
+                    return Ok(look::answer(visit, StatusCode::SERVICE_UNAVAILABLE, None).await);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a code could not be sent");
@@ -103,6 +111,8 @@ async fn decide(visit: &Visit, typed: &Answer, request: Request) -> anyhow::Resu
         Answered::Verdict(Verdict::Released) => return begin_reading(visit).await,
         Answered::Verdict(_) => return Ok(look::go(visit, "")),
         Answered::Gone => return Ok(no_mail(&visit.reader)),
+        Answered::CertificateRejected => return Ok(dead_end(visit, faults.certificate_rejected)),
+        Answered::ForeignKey => return Ok(dead_end(visit, faults.foreign_key)),
         Answered::Undecided => (StatusCode::ACCEPTED, faults.undecided),
         Answered::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, faults.later),
     };
@@ -115,6 +125,12 @@ async fn decide(visit: &Visit, typed: &Answer, request: Request) -> anyhow::Resu
     let mut response = page::page(visit, status, title, "", &content);
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("30"));
     Ok(response)
+}
+
+/// The page for an answer that no retry can make count.
+fn dead_end(visit: &Visit, [title, text]: [&str; 2]) -> Response {
+    let content = html! { h1 { (title) } p { (fill(text, &[("sender", visit.delivery.sender.as_str())])) } };
+    page::page(visit, StatusCode::CONFLICT, title, "", &content)
 }
 
 /// The answer to a code that is not the right one; none if it is.

@@ -15,12 +15,12 @@ use anyhow::Context as _;
 use fairpost::{Span, Timestamp};
 use rand::Rng as _;
 use rand::rngs::OsRng;
-use sqlx::{AnyConnection, Row as _};
+
 use subtle::ConstantTimeEq as _;
 
 use super::texts::HOUR;
 use crate::store::Store;
-use crate::store::mails::{millis, time};
+use crate::store::codes::CodeRecord as Record;
 use crate::vault::Vault;
 
 /// How long a code is good.
@@ -34,22 +34,11 @@ const FORGOTTEN: Span = Span::from_seconds(86_400);
 /// How many digits a code has.
 pub(super) const DIGITS: usize = 6;
 
-pub(super) const SCHEMA: &str = "
-CREATE TABLE IF NOT EXISTS pickup_codes (
-    link TEXT PRIMARY KEY,
-    code {bytes} NOT NULL,
-    made BIGINT NOT NULL,
-    counted_from BIGINT NOT NULL,
-    sent BIGINT NOT NULL,
-    wrong BIGINT NOT NULL,
-    closed_until BIGINT NOT NULL
-)";
-
 /// What came of asking for a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Issued {
-    /// This one is to be sent.
-    Code(String),
+    /// This code is to be sent, with this id in its return path.
+    Code { code: String, return_id: String },
     /// So many were sent that there is none before this time.
     TooMany(Timestamp),
     /// So many wrong ones were typed that there is none before this time.
@@ -82,22 +71,26 @@ impl Codes<'_> {
     pub(super) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<Issued> {
         let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
         let encrypted = self.vault.encrypt(code.as_bytes())?;
-        let long_ago = now.millis().saturating_sub(FORGOTTEN.millis());
-        let old = sqlx::query("DELETE FROM pickup_codes WHERE made < $1 AND closed_until < $1");
-        old.bind(i64::try_from(long_ago)?).execute(self.store.writer()).await?;
-        self.change(link, move |record| {
-            Ok(record.issue(now, &encrypted).map_or_else(|refused| refused, |()| Issued::Code(code)))
-        })
-        .await
+        let long_ago = Timestamp::from_millis(now.millis().saturating_sub(FORGOTTEN.millis()));
+        self.store.remove_old_codes(long_ago.unwrap_or(Timestamp::EPOCH)).await?;
+        let issue = move |record: &mut Record| {
+            let issued = record.issue(now, &encrypted);
+            Ok(issued.map_or_else(
+                |refused| refused,
+                |()| Issued::Code { code, return_id: record.return_id.clone() },
+            ))
+        };
+        self.store.change_code_record(link, issue).await
     }
 
     /// The code that was issued last could not be sent.
     pub(super) async fn take_back(&self, link: &str) -> anyhow::Result<()> {
-        self.change(link, |record| {
-            (record.code, record.sent) = (Vec::new(), record.sent.saturating_sub(1));
-            Ok(())
-        })
-        .await
+        self.store
+            .change_code_record(link, |record| {
+                (record.code, record.sent) = (Vec::new(), record.sent.saturating_sub(1));
+                Ok(())
+            })
+            .await
     }
 
     /// Whether this is the code, however its digits are set apart.
@@ -111,89 +104,16 @@ impl Codes<'_> {
             let code = vault.decrypt(encrypted).context("a code in the database")?;
             Ok(bool::from(code.as_slice().ct_eq(typed.as_bytes())))
         };
-        self.change(link, move |record| record.check(now, is_right)).await
+        self.store.change_code_record(link, move |record| record.check(now, is_right)).await
     }
 
-    /// When the code was made that is good now. Reads only.
-    pub(super) async fn made(&self, link: &str, now: Timestamp) -> anyhow::Result<Option<Timestamp>> {
-        let query = sqlx::query("SELECT * FROM pickup_codes WHERE link = $1").bind(link);
-        let row = query.fetch_optional(self.store.pool()).await?;
-        let record = row.as_ref().map(Record::from_row).transpose()?;
-        Ok(record.filter(|record| record.is_good(now)).map(|record| record.made))
+    /// The record of the code that is valid now. Reads only.
+    pub(super) async fn current(&self, link: &str, now: Timestamp) -> anyhow::Result<Option<Record>> {
+        Ok(self.store.code_record(link).await?.filter(|record| record.is_good(now)))
     }
-
-    /// Changes a link's record while no other gateway does.
-    async fn change<T: Send + 'static>(
-        &self,
-        link: &str,
-        change: impl FnOnce(&mut Record) -> anyhow::Result<T> + Send + 'static,
-    ) -> anyhow::Result<T> {
-        let link = link.to_owned();
-        let changed = self.store.change(|connection| {
-            Box::pin(async move {
-                let mut record = Record::lock(connection, &link).await?;
-                let changed = change(&mut record);
-                if changed.is_ok() {
-                    record.write(connection, &link).await?;
-                }
-                Ok(changed)
-            })
-        });
-        changed.await?
-    }
-}
-
-/// What is known of one link's codes.
-#[derive(Clone, Debug)]
-struct Record {
-    /// The code, encrypted; empty: there is none.
-    code: Vec<u8>,
-    made: Timestamp,
-    /// When the hour began for which `sent` counts.
-    counted_from: Timestamp,
-    sent: u32,
-    /// How many wrong ones were typed since the last right one or the last pause.
-    wrong: u32,
-    closed_until: Timestamp,
 }
 
 impl Record {
-    /// The record as it is, or a new one: nobody else changes it until the transaction ends.
-    async fn lock(connection: &mut AnyConnection, link: &str) -> sqlx::Result<Self> {
-        let insert = "INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) \
-                      VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT DO NOTHING";
-        sqlx::query(insert).bind(link).bind(Vec::new()).execute(&mut *connection).await?;
-        // PostgreSQL locks a row for whoever updates it.
-        let lock = sqlx::query("UPDATE pickup_codes SET link = link WHERE link = $1 RETURNING *").bind(link);
-        Self::from_row(&lock.fetch_one(connection).await?)
-    }
-
-    async fn write(self, connection: &mut AnyConnection, link: &str) -> sqlx::Result<()> {
-        let update = "UPDATE pickup_codes SET code = $2, made = $3, counted_from = $4, sent = $5, wrong = $6, closed_until = $7 WHERE link = $1";
-        let update = sqlx::query(update)
-            .bind(link)
-            .bind(self.code)
-            .bind(millis(self.made))
-            .bind(millis(self.counted_from))
-            .bind(i64::from(self.sent))
-            .bind(i64::from(self.wrong))
-            .bind(millis(self.closed_until));
-        update.execute(connection).await.map(|_| ())
-    }
-
-    fn from_row(row: &sqlx::any::AnyRow) -> sqlx::Result<Self> {
-        let number =
-            |column| Ok::<_, sqlx::Error>(u32::try_from(row.try_get::<i64, _>(column)?).unwrap_or(u32::MAX));
-        Ok(Self {
-            code: row.try_get("code")?,
-            made: time(row.try_get("made")?),
-            counted_from: time(row.try_get("counted_from")?),
-            sent: number("sent")?,
-            wrong: number("wrong")?,
-            closed_until: time(row.try_get("closed_until")?),
-        })
-    }
-
     fn is_good(&self, now: Timestamp) -> bool {
         !self.code.is_empty() && now < self.made.plus(LIFETIME) && now >= self.closed_until
     }
@@ -209,6 +129,7 @@ impl Record {
             return Err(Issued::TooMany(self.counted_from.plus(HOUR)));
         }
         (self.code, self.made, self.sent) = (encrypted.to_owned(), now, self.sent + 1);
+        (self.return_id, self.is_bounced) = (crate::model::random_id(), false);
         Ok(())
     }
 
@@ -246,7 +167,16 @@ mod tests {
 
     fn fresh() -> Record {
         let never = Timestamp::EPOCH;
-        Record { code: vec![], made: never, counted_from: never, sent: 0, wrong: 0, closed_until: never }
+        Record {
+            code: vec![],
+            return_id: String::new(),
+            is_bounced: false,
+            made: never,
+            counted_from: never,
+            sent: 0,
+            wrong: 0,
+            closed_until: never,
+        }
     }
 
     fn typed(record: &mut Record, now: Timestamp, code: &[u8]) -> Checked {

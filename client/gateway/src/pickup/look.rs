@@ -10,6 +10,7 @@ use super::page;
 use super::texts::fill;
 use super::visit::{Standing, Visit};
 use crate::metrics::{self, PickUp};
+use crate::model::Stage;
 
 /// `GET /m/LINK`. Reads only.
 pub(super) async fn show(visit: Visit) -> Response {
@@ -57,7 +58,9 @@ async fn content(visit: &Visit, problem: Option<Problem>) -> anyhow::Result<(Str
     let standing = visit.standing().await?;
     let title = match standing {
         Standing::Ended(verdict) => {
+            let is_undeliverable = visit.mail().await?.is_some_and(|mail| mail.stage == Stage::Undeliverable);
             let [title, text] = match verdict {
+                Verdict::Withdrawn if is_undeliverable => texts.ends.undeliverable,
                 Verdict::Withdrawn => texts.ends.withdrawn,
                 Verdict::Refused => texts.ends.refused,
                 Verdict::Released | Verdict::Expired => texts.ends.expired,
@@ -70,7 +73,11 @@ async fn content(visit: &Visit, problem: Option<Problem>) -> anyhow::Result<(Str
     };
     let gateway = &visit.pickup.gateway;
     let codes = Codes { store: &gateway.store, vault: &gateway.vault };
-    let made = codes.made(&delivery.link, visit.now).await?;
+    let code = codes.current(&delivery.link, visit.now).await?;
+    // Without the server's words: they might quote the code, and this page is for anybody who has the link.
+    let bounced =
+        code.as_ref().filter(|code| code.is_bounced).map(|_| Problem::Sending(say(texts.code.bounced)));
+    let (made, problem) = (code.map(|code| code.made), problem.or(bounced));
     let remaining = texts.remaining(visit.now, delivery.expires);
     let content = html! {
         h1 { (title) }
@@ -125,6 +132,7 @@ fn steps(visit: &Visit, standing: Standing, made: Option<Timestamp>, problem: Op
     };
     html! {
         h2 { (texts.second) }
+        @if let Some(problem) = sending_problem { p.bad role="alert" { (problem) } }
         p #hint { (fill(texts.hint, &[("recipient", recipient), ("time", &time)])) }
         form method="post" action=(visit.path("/accept")) {
             label for="code" { (texts.label) }
@@ -138,7 +146,6 @@ fn steps(visit: &Visit, standing: Standing, made: Option<Timestamp>, problem: Op
                 }
             }
         }
-        @if let Some(problem) = sending_problem { p.bad role="alert" { (problem) } }
         p.soft { (texts.missed) }
         form method="post" action=(visit.path("/code")) { button.second { (texts.again) } }
     }

@@ -34,36 +34,23 @@ mod tests;
 mod texts;
 mod visit;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use axum::Router;
 use axum::routing::get;
-use serde::{Deserialize, Serialize};
+
 use tokio::net::TcpListener;
 
 use crate::Gateway;
+use crate::config::Pickup as Settings;
 use outside::Outside;
-
-/// The table `[pickup]`.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub struct Settings {
-    /// Where it listens.
-    pub listen: SocketAddr,
-    /// The address under which recipients reach it, as it stands in mails: `https://pickup.example.org`.
-    pub url: String,
-    /// The folder with `ca.crt` and `ca.key` of the authority that certifies recipients.
-    pub authority: PathBuf,
-}
 
 /// Serves the pages, until the gateway ends.
 ///
 /// # Errors
 ///
-/// When `[pickup]` is missing, or its tables can't be made.
+/// When `[pickup]` is missing, or its `url` is malformed.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let pickup = Pickup::new(gateway.clone(), Box::new(gateway.clone())).await?;
     let server = axum::serve(connection::Patient(listener), router(pickup));
@@ -83,9 +70,6 @@ struct Pickup {
 impl Pickup {
     async fn new(gateway: Arc<Gateway>, outside: Box<dyn Outside>) -> anyhow::Result<Arc<Self>> {
         let settings = gateway.config.pickup.clone().context("the configuration has no table [pickup]")?;
-        for schema in [codes::SCHEMA, sessions::SCHEMA] {
-            gateway.store.create(schema).await?;
-        }
         let (_, place) =
             settings.url.split_once("://").context("pickup.url begins with https:// or http://")?;
         let base = place.find('/').and_then(|path| place.get(path..)).unwrap_or_default();

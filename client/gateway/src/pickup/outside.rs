@@ -8,7 +8,8 @@ use fairpost::spool::Spool;
 use fairpost::{Address, Identity, Proof, SealedMail};
 use futures::future::BoxFuture;
 
-use crate::{Gateway, metrics, relay};
+use crate::smtp::{self, ReturnPath};
+use crate::{Gateway, metrics};
 
 /// What a recipient wants of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +20,14 @@ pub(super) enum Request {
     Decline,
     /// Sign nothing about the mail: is there a verdict?
     Ask,
+}
+
+/// Through which of Postfix's ports a mail goes, and with which return path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    Signed(ReturnPath),
+    /// For what outsiders wrote.
+    Unsigned(ReturnPath),
 }
 
 /// Why there is no verdict.
@@ -49,8 +58,13 @@ pub(super) trait Outside: Send + Sync {
         mail: &'a SealedMail,
     ) -> BoxFuture<'a, Result<Proof, Unanswered>>;
 
-    /// Hands a mail to Postfix, from nobody.
-    fn send<'a>(&'a self, to: &'a Address, mail: Spool) -> BoxFuture<'a, Result<(), relay::Error>>;
+    /// Hands a mail to Postfix.
+    fn send<'a>(
+        &'a self,
+        route: Route,
+        to: &'a Address,
+        mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>>;
 }
 
 impl Outside for Arc<Gateway> {
@@ -86,7 +100,16 @@ impl Outside for Arc<Gateway> {
         })
     }
 
-    fn send<'a>(&'a self, to: &'a Address, mail: Spool) -> BoxFuture<'a, Result<(), relay::Error>> {
-        Box::pin(self.relay.send(None, to, mail))
+    fn send<'a>(
+        &'a self,
+        route: Route,
+        to: &'a Address,
+        mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>> {
+        let (relay, return_path) = match route {
+            Route::Signed(path) => (&self.relay, path),
+            Route::Unsigned(path) => (&self.inbound_relay, path),
+        };
+        Box::pin(async move { relay.send(Some(&return_path.address(&self.config)), to, mail).await })
     }
 }

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::texts::Texts;
 use super::visit::{Reader, Visit};
-use crate::texts::Language;
+use crate::i18n::Language;
 
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");

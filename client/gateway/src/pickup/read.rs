@@ -234,7 +234,12 @@ async fn attachment(visit: &Visit, number: &str) -> Result<Response, Closed> {
 
 async fn send(visit: &Visit) -> Result<Response, Closed> {
     let (mail, texts) = (open(visit).await?, &visit.reader.texts.read);
-    let (status, message) = match visit.pickup.outside.send(&visit.delivery.recipient, mail).await {
+    let (status, message) = match visit
+        .pickup
+        .outside
+        .send(visit.opened_mail_route().await?, &visit.delivery.recipient, mail)
+        .await
+    {
         Ok(()) => (StatusCode::OK, texts.delivered),
         Err(error) => {
             tracing::warn!(%error, "an opened mail could not be sent to its recipient's mailbox");

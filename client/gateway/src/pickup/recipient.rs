@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! Under CMP1 the recipient gets an identity for this one mail, certified for his address by the pick-up authority. Under CMP2 he is a
-//! customer, and has one. After the deadline nothing is signed any more, and the cluster is only asked.
+//! customer, and has one, or got one when the mail was sealed. After the deadline nothing is signed any more, and the cluster is only asked.
 //!
 //! # Guarantees
 //!
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use fairpost::client::{self, Reason};
-use fairpost::sealed_mail;
+
 use fairpost::spool::Spool;
 use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Timestamp, Verdict, ca};
 use fairpost_proto::sealed;
@@ -25,9 +25,9 @@ use tokio::task::spawn_blocking;
 
 use super::Pickup;
 use super::outside::{Request, Unanswered};
-use crate::files::Content;
 use crate::metrics::{self, PickUp};
-use crate::store::deliveries::Delivery;
+use crate::model::Delivery;
+use crate::model::Report;
 
 /// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more than any grace.
 const CERTIFICATE_MARGIN: Span = Span::from_seconds(30 * DAY);
@@ -44,6 +44,10 @@ pub(super) enum Answered {
     Unreachable,
     /// The sealed mail is not kept any more.
     Gone,
+    /// The cluster does not accept the sender's certificate, or the recipient's.
+    CertificateRejected,
+    /// The mail is sealed for a key of the recipient that the gateway does not have.
+    ForeignKey,
 }
 
 /// Why a mail that was accepted can't be shown.
@@ -76,7 +80,9 @@ async fn decide(pickup: &Pickup, delivery: &Delivery, request: Request) -> anyho
     };
     let mail = spawn_blocking(|| SealedMail::read(part)).await?.context("a stored sealed mail")?;
     let request = if now >= delivery.expires { Request::Ask } else { request };
-    let identity = identity(pickup, delivery, now).await?;
+    let Some(identity) = identity(pickup, delivery, &mail, now).await? else {
+        return Ok(Answered::ForeignKey);
+    };
     let outcome = match pickup.outside.request(&delivery.cluster, request, &identity, &mail).await {
         Ok(Some(outcome)) => outcome,
         Ok(None) => return undecided(pickup, delivery, Answered::Undecided).await,
@@ -84,6 +90,20 @@ async fn decide(pickup: &Pickup, delivery: &Delivery, request: Request) -> anyho
             if matches!(rejection.reason, Reason::TooLate | Reason::Undecided) =>
         {
             return undecided(pickup, delivery, Answered::Undecided).await;
+        }
+        Err(Unanswered::Client(client::Error::Rejected(rejection)))
+            if matches!(rejection.reason, Reason::Certificate | Reason::Invalid) =>
+        {
+            tracing::warn!(
+                exchange = delivery.exchange,
+                "a recipient's answer was rejected: {}",
+                rejection.message
+            );
+            let store = &pickup.gateway.store;
+            if let Some(sent) = store.mail_by_exchange(&delivery.exchange).await? {
+                store.add_report(&sent.id, &Report::CertificateRejected, None).await?;
+            }
+            return Ok(Answered::CertificateRejected);
         }
         Err(Unanswered::Client(error)) if error.is_retryable() => {
             tracing::warn!(exchange = delivery.exchange, %error, "a recipient's answer has not reached the cluster");
@@ -93,6 +113,11 @@ async fn decide(pickup: &Pickup, delivery: &Delivery, request: Request) -> anyho
     };
     let store = &pickup.gateway.store;
     store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
+    // The code has shown that the address is real. Capitals were the sender's choice, and are not the customer's name.
+    let is_lower_case = !delivery.recipient.as_str().bytes().any(|byte| byte.is_ascii_uppercase());
+    if delivery.protocol == Protocol::Cmp2 && delivery.identity.is_some() && is_lower_case {
+        pickup.gateway.customers.adopt(&identity).await?;
+    }
     match outcome.verdict {
         Verdict::Released => metrics::picked_up(PickUp::Accepted),
         Verdict::Refused => metrics::picked_up(PickUp::Refused),
@@ -107,15 +132,18 @@ async fn undecided(pickup: &Pickup, delivery: &Delivery, answered: Answered) -> 
     Ok(answered)
 }
 
-/// The identity with which this mail is answered and opened.
-async fn identity(pickup: &Pickup, delivery: &Delivery, now: Timestamp) -> anyhow::Result<Arc<Identity>> {
+/// The identity with which this mail is answered and opened; none if it is sealed for a key that is not here.
+async fn identity(
+    pickup: &Pickup,
+    delivery: &Delivery,
+    mail: &SealedMail,
+    now: Timestamp,
+) -> anyhow::Result<Option<Arc<Identity>>> {
     let gateway = &pickup.gateway;
-    if delivery.protocol == Protocol::Cmp2 {
-        return gateway.customers.identity(&delivery.recipient).await;
-    }
-    let kept = match &delivery.identity {
-        Some(kept) => kept.clone(),
-        None => {
+    let kept = match (&delivery.identity, mail.terms().recipient.key) {
+        (Some(kept), _) => kept.clone(),
+        (None, Some(key)) => return gateway.customers.with_key(&delivery.recipient, key).await,
+        (None, None) => {
             let (authority, address) = (pickup.settings.authority.clone(), delivery.recipient.clone());
             let until = delivery.expires.plus(CERTIFICATE_MARGIN);
             let days = until.millis().saturating_sub(now.millis()).div_ceil(DAY * 1000);
@@ -135,15 +163,21 @@ async fn identity(pickup: &Pickup, delivery: &Delivery, now: Timestamp) -> anyho
     };
     let text = gateway.vault.decrypt(&kept).context("a recipient's identity")?;
     let text = std::str::from_utf8(&text).context("a recipient's identity")?;
-    Ok(Arc::new(Identity::from_secret_text(text)?))
+    Ok(Some(Arc::new(Identity::from_secret_text(text)?)))
+}
+
+/// The sealed mail, and the identity with which it was accepted.
+async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, Arc<Identity>), Unopened> {
+    let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(Unopened::Gone)?;
+    let mail = spawn_blocking(|| SealedMail::read(part)).await.context("reading a sealed mail")?;
+    let mail = mail.context("a stored sealed mail")?;
+    let identity = identity(pickup, delivery, &mail, fairpost::now()).await?;
+    Ok((mail, identity.ok_or(Unopened::Gone)?))
 }
 
 /// The proof that the sender of this mail locked something else than it signed: it convinces together with the sealed mail.
 pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, Unopened> {
-    let identity = identity(pickup, delivery, fairpost::now()).await?;
-    let part = pickup.gateway.store.files().get(&delivery.sealed_file()).await?.ok_or(Unopened::Gone)?;
-    let mail = spawn_blocking(|| SealedMail::read(part)).await.context("reading a sealed mail")?;
-    let mail = mail.context("a stored sealed mail")?;
+    let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("the proof of a sender's fraud")?)
 }
@@ -152,19 +186,12 @@ pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<
 pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, Unopened> {
     let token = delivery.token.as_deref().context("there is no token yet")?;
     let token = Token::parse(token).context("a token in the database")?;
-    let identity = identity(pickup, delivery, fairpost::now()).await?;
-    let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(Unopened::Gone)?;
-    let opened = spawn_blocking(move || unlock(part, &identity, &token));
+    let (mail, identity) = accepted(pickup, delivery).await?;
+    let opened = spawn_blocking(move || unlock(mail, &identity, &token));
     opened.await.context("opening a mail")?
 }
 
-fn unlock(part: Content, identity: &Identity, token: &Token) -> Result<Spool, Unopened> {
-    let mut mail = SealedMail::read(part).map_err(|error| match error {
-        sealed_mail::Error::Body { .. } => {
-            anyhow::Error::new(error).context("a stored sealed mail was changed")
-        }
-        other => other.into(),
-    })?;
+fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, Unopened> {
     let lock = mail.lock_for(identity.sealing_key()).context("the lock of a stored mail")?;
     let mut content = Spool::new().context("no room for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {

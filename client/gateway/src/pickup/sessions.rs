@@ -8,51 +8,34 @@ use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
 use super::texts::HOUR;
-use crate::store::Store;
-use crate::store::mails::millis;
+use crate::store::{self, Store};
 
 /// The cookie's name.
 const COOKIE: &str = "fairpost-mail";
 
-pub(super) const SCHEMA: &str = "
-CREATE TABLE IF NOT EXISTS pickup_sessions (
-    cookie TEXT PRIMARY KEY,
-    link TEXT NOT NULL,
-    ends BIGINT NOT NULL
-);
-CREATE INDEX IF NOT EXISTS pickup_sessions_by_end ON pickup_sessions (ends)";
-
 /// Begins a session for this mail. Gives the cookie's value.
-pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> sqlx::Result<String> {
+pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> store::Result<String> {
     let mut secret = [0; 32];
     OsRng.fill_bytes(&mut secret);
     let secret = hex::encode(secret);
-    let over = sqlx::query("DELETE FROM pickup_sessions WHERE ends <= $1").bind(millis(now));
-    let insert = sqlx::query("INSERT INTO pickup_sessions (cookie, link, ends) VALUES ($1, $2, $3)");
-    let insert = insert.bind(digest(&secret)).bind(link.to_owned()).bind(millis(now.plus(HOUR)));
-    let change = store.change(|connection| {
-        Box::pin(async move {
-            over.execute(&mut *connection).await?;
-            insert.execute(connection).await.map(|_| ())
-        })
-    });
-    change.await?;
+    store.add_session(&digest(&secret), link, now, now.plus(HOUR)).await?;
     Ok(secret)
 }
 
 /// Whether the browser with this `Cookie` header may read this mail.
-pub(super) async fn is_open(store: &Store, link: &str, cookies: &str, now: Timestamp) -> sqlx::Result<bool> {
-    let Some(secret) = secret(cookies) else { return Ok(false) };
-    let query = sqlx::query("SELECT 1 FROM pickup_sessions WHERE cookie = $1 AND link = $2 AND ends > $3");
-    let found = query.bind(digest(secret)).bind(link).bind(millis(now)).fetch_optional(store.pool()).await?;
-    Ok(found.is_some())
+pub(super) async fn is_open(store: &Store, link: &str, cookies: &str, now: Timestamp) -> store::Result<bool> {
+    for secret in secrets(cookies) {
+        if store.has_session(&digest(secret), link, now).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Ends the session of the browser with this `Cookie` header.
-pub(super) async fn end(store: &Store, cookies: &str) -> sqlx::Result<()> {
-    if let Some(secret) = secret(cookies) {
-        let query = sqlx::query("DELETE FROM pickup_sessions WHERE cookie = $1").bind(digest(secret));
-        query.execute(store.writer()).await?;
+pub(super) async fn end(store: &Store, cookies: &str) -> store::Result<()> {
+    for secret in secrets(cookies) {
+        store.remove_session(&digest(secret)).await?;
     }
     Ok(())
 }
@@ -68,8 +51,12 @@ pub(super) fn cookie(secret: Option<&str>, path: &str, is_https: bool) -> String
     )
 }
 
-fn secret(cookies: &str) -> Option<&str> {
-    cookies.split(';').find_map(|cookie| cookie.trim().strip_prefix(COOKIE)?.strip_prefix('='))
+/// Other sites of the parent domain can set cookies of any name, this one included.
+fn secrets(cookies: &str) -> Vec<&str> {
+    const MAX_TRIED: usize = 8;
+    let values =
+        cookies.split(';').filter_map(|cookie| cookie.trim().strip_prefix(COOKIE)?.strip_prefix('='));
+    values.take(MAX_TRIED).collect()
 }
 
 fn digest(secret: &str) -> String {

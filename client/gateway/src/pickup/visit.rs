@@ -9,11 +9,13 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use fairpost::{Protocol, Timestamp, Verdict};
 
+use super::outside::Route;
 use super::texts::Texts;
 use super::{Pickup, page, sessions};
-use crate::store::deliveries::Delivery;
-use crate::store::mails::Stage;
-use crate::texts::Language;
+use crate::i18n::Language;
+use crate::model::Delivery;
+use crate::model::{Mail, Stage};
+use crate::smtp::ReturnPath;
 
 /// Somebody who reads a page.
 #[derive(Clone)]
@@ -83,6 +85,17 @@ impl Visit {
             .await?)
     }
 
+    /// The sender's side of the mail; none if it came from another provider.
+    pub(super) async fn mail(&self) -> anyhow::Result<Option<Mail>> {
+        Ok(self.pickup.gateway.store.mail_by_exchange(&self.delivery.exchange).await?)
+    }
+
+    /// Only a customer's mail may get the provider's signature: an outsider can write any name into `From`.
+    pub(super) async fn opened_mail_route(&self) -> anyhow::Result<Route> {
+        let route = if self.mail().await?.is_some() { Route::Signed } else { Route::Unsigned };
+        Ok(route(ReturnPath::OpenedMail))
+    }
+
     /// How the mail stands, as far as this gateway knows. Nobody else is asked.
     pub(super) async fn standing(&self) -> anyhow::Result<Standing> {
         let delivery = &self.delivery;
@@ -94,8 +107,7 @@ impl Visit {
             });
         }
         // A sender of this provider may have learnt more.
-        let mail = self.pickup.gateway.store.mail_by_exchange(&delivery.exchange).await?;
-        Ok(match mail.map(|mail| mail.stage) {
+        Ok(match self.mail().await?.map(|mail| mail.stage) {
             Some(Stage::Accepted) => Standing::Accepted,
             Some(Stage::Refused) => Standing::Ended(Verdict::Refused),
             Some(Stage::Expired) => Standing::Ended(Verdict::Expired),
@@ -127,7 +139,10 @@ impl FromRequestParts<Arc<Pickup>> for Visit {
             }
         };
         let reader = Reader::of(pickup, &parts.uri, &parts.headers, Some(&delivery.language));
-        let cookies = header(&parts.headers, &COOKIE).to_owned();
+        // Cookies of the parent domain come along, and may hold any bytes.
+        let cookies =
+            parts.headers.get_all(COOKIE).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let cookies = cookies.collect::<Vec<_>>().join(";");
         Ok(Self { pickup: pickup.clone(), reader, delivery, cookies, now: fairpost::now() })
     }
 }

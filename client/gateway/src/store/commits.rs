@@ -112,19 +112,17 @@ mod tests {
     use sqlx::Row as _;
 
     use super::*;
-    use crate::store::Store;
-    use crate::store::mails::time;
-    use crate::store::tasks::{self, Task};
+    use crate::model::Task;
+    use crate::store::{Database, tasks, time};
 
-    async fn store() -> (Store, tempfile::TempDir) {
+    async fn store() -> (Database, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().display();
-        let store =
-            Store::open(&format!("sqlite://{path}/gateway.db?mode=rwc"), &format!("{path}/files")).await;
+        let store = Database::open(&format!("sqlite://{path}/gateway.db?mode=rwc")).await;
         (store.unwrap(), folder)
     }
 
-    async fn add(store: &Store, mail: &str) -> sqlx::Result<()> {
+    async fn add(store: &Database, mail: &str) -> sqlx::Result<()> {
         let task = [Task::Follow { mail: mail.to_owned() }];
         store
             .change(|connection| Box::pin(async move { tasks::insert(connection, &task, time(0)).await }))
@@ -147,7 +145,7 @@ mod tests {
                 may_go.await.map_err(|_| sqlx::Error::WorkerCrashed)
             })
         });
-        let pool = store.pool().clone();
+        let pool = store.pool();
         let others = async {
             has_begun.await.unwrap();
             let last = store.change(|_| Box::pin(async move { count(&pool).await }));
@@ -157,7 +155,7 @@ mod tests {
         let (slow, (one, two, committed, ())) = tokio::join!(slow, others);
         slow.and(one).and(two).unwrap();
         assert_eq!(committed.unwrap(), 0, "each of them had a commit of its own");
-        assert_eq!(count(store.pool()).await.unwrap(), 2);
+        assert_eq!(count(&store.pool()).await.unwrap(), 2);
     }
 
     #[tokio::test]
@@ -172,6 +170,6 @@ mod tests {
         let (one, broken, two) = tokio::join!(add(&store, "1"), broken, add(&store, "2"));
         one.and(two).unwrap();
         assert!(broken.unwrap_err().to_string().contains("nowhere"));
-        assert_eq!(count(store.pool()).await.unwrap(), 2);
+        assert_eq!(count(&store.pool()).await.unwrap(), 2);
     }
 }

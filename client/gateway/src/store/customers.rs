@@ -4,23 +4,12 @@ use fairpost::{Address, Timestamp};
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
-use super::Store;
-use super::mails::{self, millis, time};
-
-pub(super) const SCHEMA: &str = "
-CREATE TABLE IF NOT EXISTS customers (
-    address TEXT PRIMARY KEY,
-    hash TEXT NOT NULL,
-    identity {bytes} NOT NULL,
-    created BIGINT NOT NULL,
-    renewed BIGINT NOT NULL,
-    ends BIGINT NOT NULL
-);
-CREATE INDEX IF NOT EXISTS customers_by_hash ON customers (hash)";
+use super::{Store, address, millis, time};
+use crate::model::address_hash;
 
 /// A customer with an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
+
 pub struct Customer {
     /// The address.
     pub address: Address,
@@ -30,79 +19,93 @@ pub struct Customer {
     pub renewed: Timestamp,
     /// When that certificate ends.
     pub ends: Timestamp,
+    /// The identity, encrypted.
+    pub identity: Vec<u8>,
 }
 
 impl Customer {
     fn from_row(row: &AnyRow) -> sqlx::Result<Self> {
         Ok(Self {
-            address: mails::address(row, "address")?,
+            address: address(row, "address")?,
             created: time(row.try_get("created")?),
             renewed: time(row.try_get("renewed")?),
             ends: time(row.try_get("ends")?),
+            identity: row.try_get("identity")?,
         })
     }
 }
 
 impl Store {
-    /// A customer's identity, encrypted.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be read.
-    pub async fn customer_identity(&self, address: &Address) -> sqlx::Result<Option<Vec<u8>>> {
-        let query = sqlx::query("SELECT identity FROM customers WHERE address = $1").bind(address.as_str());
-        query.fetch_optional(self.pool()).await?.map(|row| row.try_get("identity")).transpose()
+    /// The customers whose address is this one, letter case aside. Version 0.1.0-2 made one for each spelling: the
+    /// exact one comes first, then the oldest.
+    pub(crate) async fn customers_at(&self, address: &Address) -> sqlx::Result<Vec<Customer>> {
+        let mut customers = self.customers_by_hash(&address_hash(address)).await?;
+        customers.sort_by_key(|customer| customer.address != *address);
+        Ok(customers)
     }
 
-    /// Keeps a customer's identity in the place of `before`: none if there was none. Gives `false`, and changes nothing, if another was
-    /// kept meanwhile. `hash` is that of the [`directory`](crate::directory).
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be written.
-    pub async fn keep_customer(
+    /// The customers whose addresses have this [hash](address_hash), the oldest first.
+    pub(crate) async fn customers_by_hash(&self, hash: &str) -> sqlx::Result<Vec<Customer>> {
+        let query =
+            sqlx::query("SELECT * FROM customers WHERE hash = $1 ORDER BY created, address").bind(hash);
+        self.database.fetch_all(query).await?.iter().map(Customer::from_row).collect()
+    }
+
+    /// Up to `limit` customers whose addresses come after `after`, in that order.
+    pub(crate) async fn customers_after(&self, after: &str, limit: u32) -> sqlx::Result<Vec<Customer>> {
+        let query = sqlx::query("SELECT * FROM customers WHERE address > $1 ORDER BY address LIMIT $2");
+        let rows = self.database.fetch_all(query.bind(after).bind(i64::from(limit))).await?;
+        rows.iter().map(Customer::from_row).collect()
+    }
+
+    /// Adds a customer. Returns `false`, and changes nothing, if the address has an identity in any spelling.
+    pub(crate) async fn add_customer(&self, customer: &Customer) -> sqlx::Result<bool> {
+        let query = "INSERT INTO customers (address, identity, renewed, ends, created, hash) \
+                     SELECT $1, $2, $3, $4, $5, $6 WHERE NOT EXISTS (SELECT 1 FROM customers WHERE hash = $6) \
+                     ON CONFLICT DO NOTHING";
+        Ok(self.database.execute(bind(query, customer).bind(address_hash(&customer.address))).await? > 0)
+    }
+
+    /// Stores `customer` in place of `before`, whose identity is kept as a retired one if `is_replaced`. Returns
+    /// `false`, and changes nothing, if somebody else has changed the customer meanwhile.
+    pub(crate) async fn update_customer(
         &self,
         customer: &Customer,
-        hash: &str,
-        before: Option<&[u8]>,
-        identity: &[u8],
+        before: &Customer,
+        is_replaced: bool,
     ) -> sqlx::Result<bool> {
-        let Customer { address, created, renewed, ends } = customer;
-        let query = match before {
-            None => sqlx::query(
-                "INSERT INTO customers (address, identity, renewed, ends, created, hash) VALUES ($1, $2, $3, $4, $5, $6) \
-                 ON CONFLICT DO NOTHING",
-            ),
-            Some(_) => sqlx::query(
-                "UPDATE customers SET identity = $2, renewed = $3, ends = $4 WHERE address = $1 AND identity = $5",
-            ),
-        };
-        let query = query.bind(address.as_str()).bind(identity).bind(millis(*renewed)).bind(millis(*ends));
-        let query = match before {
-            None => query.bind(millis(*created)).bind(hash),
-            Some(before) => query.bind(before),
-        };
-        Ok(query.execute(self.writer()).await?.rows_affected() > 0)
+        let update = "UPDATE customers SET identity = $2, renewed = $3, ends = $4, created = $5 \
+                      WHERE address = $1 AND identity = $6";
+        let update = bind(update, customer).bind(before.identity.clone());
+        let retire =
+            sqlx::query("INSERT INTO retired_identities (hash, retired, identity) VALUES ($1, $2, $3)");
+        let retire = retire
+            .bind(address_hash(&before.address))
+            .bind(millis(customer.renewed))
+            .bind(before.identity.clone());
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                let is_updated = update.execute(&mut *connection).await?.rows_affected() > 0;
+                if is_updated && is_replaced {
+                    retire.execute(connection).await?;
+                }
+                Ok(is_updated)
+            })
+        });
+        change.await
     }
 
-    /// All customers with an identity, by address.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be read.
-    pub async fn customers(&self) -> sqlx::Result<Vec<Customer>> {
-        let query = sqlx::query("SELECT address, created, renewed, ends FROM customers ORDER BY address");
-        query.fetch_all(self.pool()).await?.iter().map(Customer::from_row).collect()
-    }
-
-    /// The customers whose addresses have this hash: several if capitals are all that differs. The first one came first.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be read.
-    pub async fn customers_by_hash(&self, hash: &str) -> sqlx::Result<Vec<Customer>> {
+    /// The encrypted identities that this address had before, the newest first.
+    pub(crate) async fn retired_identities(&self, address: &Address) -> sqlx::Result<Vec<Vec<u8>>> {
         let query =
-            "SELECT address, created, renewed, ends FROM customers WHERE hash = $1 ORDER BY created, address";
-        sqlx::query(query).bind(hash).fetch_all(self.pool()).await?.iter().map(Customer::from_row).collect()
+            sqlx::query("SELECT identity FROM retired_identities WHERE hash = $1 ORDER BY retired DESC");
+        let rows = self.database.fetch_all(query.bind(address_hash(address))).await?;
+        rows.iter().map(|row| row.try_get("identity")).collect()
     }
+}
+
+fn bind(query: &'static str, customer: &Customer) -> super::database::Query<'static> {
+    let Customer { address, created, renewed, ends, identity } = customer;
+    let query = sqlx::query(query).bind(address.to_string()).bind(identity.clone());
+    query.bind(millis(*renewed)).bind(millis(*ends)).bind(millis(*created))
 }

@@ -3,17 +3,8 @@
 use fairpost::{Protocol, Span, Timestamp};
 use sqlx::{AnyConnection, Row as _};
 
-use super::Store;
-use super::mails::{self, Stage, millis};
-
-pub(super) const SCHEMA: &str = "
-CREATE TABLE IF NOT EXISTS tasks (
-    name TEXT PRIMARY KEY,
-    due BIGINT NOT NULL,
-    tries BIGINT NOT NULL
-);
-CREATE INDEX IF NOT EXISTS tasks_by_time ON tasks (due);
-CREATE INDEX IF NOT EXISTS tasks_by_kind ON tasks (substr(name, 1, 7), due)";
+use super::{Store, mails, millis};
+use crate::model::{Progress, Stage, Task};
 
 /// How long whoever takes a task has for it, unless he [renews](Store::renew) it. After that another may take it.
 pub const LEASE: Span = Span::from_seconds(30);
@@ -25,106 +16,6 @@ const fn first(protocol: Protocol) -> Span {
         Protocol::Cmp1 => Span::from_seconds(60),
         Protocol::Cmp2 => Span::from_seconds(10),
     }
-}
-
-/// Something to be done, once. Its name says all of it: where one of that name is there already, no second one is added.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Task {
-    /// Hand a sealed mail to Postfix.
-    Deliver {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Ask the cluster what became of a mail.
-    Follow {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Call a mail off, for its sender or because it could not be delivered.
-    Withdraw {
-        /// The mail's id.
-        mail: String,
-    },
-    /// Write to the sender that a mail has come to this stage.
-    Notify {
-        /// The mail's id.
-        mail: String,
-        /// The stage.
-        stage: Stage,
-    },
-    /// Tell a program that a mail has come to this stage.
-    Call {
-        /// The mail's id.
-        mail: String,
-        /// The stage.
-        stage: Stage,
-    },
-}
-
-impl Task {
-    /// Its name in the database.
-    pub fn name(&self) -> String {
-        match self {
-            Self::Deliver { mail } => format!("deliver:{mail}"),
-            Self::Follow { mail } => format!("follow:{mail}"),
-            Self::Withdraw { mail } => format!("withdraw:{mail}"),
-            Self::Notify { mail, stage } => format!("notify:{mail}:{}", stage.name()),
-            Self::Call { mail, stage } => format!("call:{mail}:{}", stage.name()),
-        }
-    }
-
-    /// The task of this name; none if another version wrote it.
-    pub fn from_name(name: &str) -> Option<Self> {
-        let mut words = name.split(':');
-        let (kind, mail) = (words.next()?, words.next()?.to_owned());
-        let stage = words.next().and_then(Stage::from_name);
-        Some(match (kind, stage) {
-            ("deliver", None) => Self::Deliver { mail },
-            ("follow", None) => Self::Follow { mail },
-            ("withdraw", None) => Self::Withdraw { mail },
-            ("notify", Some(stage)) => Self::Notify { mail, stage },
-            ("call", Some(stage)) => Self::Call { mail, stage },
-            _ => return None,
-        })
-    }
-
-    /// What it is called in logs and metrics.
-    pub const fn kind(&self) -> &'static str {
-        match self {
-            Self::Deliver { .. } => "deliver",
-            Self::Follow { .. } => "follow",
-            Self::Withdraw { .. } => "withdraw",
-            Self::Notify { .. } => "notify",
-            Self::Call { .. } => "call",
-        }
-    }
-
-    /// The mail that it is about.
-    pub fn mail(&self) -> &str {
-        match self {
-            Self::Deliver { mail }
-            | Self::Follow { mail }
-            | Self::Withdraw { mail }
-            | Self::Notify { mail, .. }
-            | Self::Call { mail, .. } => mail,
-        }
-    }
-}
-
-/// What came of a task.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Progress {
-    /// It is done.
-    Done,
-    /// It is done, and its mail has come to this stage. Sender and programs are told, each by a task of its own.
-    Reached {
-        /// The stage.
-        stage: Stage,
-        /// When it was recorded, if it is an end.
-        at: Option<Timestamp>,
-    },
-    /// It is to be done again, not before this time.
-    Again(Timestamp),
 }
 
 /// A task that was taken, and how often it was before.
@@ -144,11 +35,11 @@ impl Store {
     /// When the database can't be written.
     pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> sqlx::Result<Vec<Taken>> {
         let due = sqlx::query("SELECT 1 FROM tasks WHERE due <= $1 LIMIT 1").bind(millis(now));
-        if due.fetch_optional(self.pool()).await?.is_none() {
+        if self.database.fetch_optional(due).await?.is_none() {
             return Ok(Vec::new());
         }
-        let is_sqlite = self.is_sqlite;
-        let change = self.change(move |connection| {
+        let is_sqlite = self.database.is_sqlite();
+        let change = self.database.change(move |connection| {
             Box::pin(async move {
                 // Mails are more urgent than notices of them. A quarter of the places is for all else.
                 let most = limit - limit / 4;
@@ -169,9 +60,10 @@ impl Store {
     /// When the database can't be written. Then the task is done again once its lease is over.
     pub async fn complete(&self, task: &Task, progress: &Progress) -> sqlx::Result<()> {
         let (task, progress) = (task.clone(), progress.clone());
-        self.change(|connection| Box::pin(async move { complete(connection, &task, &progress).await }))
+        self.database
+            .change(|connection| Box::pin(async move { complete(connection, &task, &progress).await }))
             .await?;
-        crate::tasks::wake();
+        self.announce_task();
         Ok(())
     }
 
@@ -197,7 +89,7 @@ impl Store {
     /// Sets a task's time and tries, unless it was taken or hurried since.
     async fn put_off(&self, taken: &Taken, at: Timestamp, tries: u32) -> sqlx::Result<()> {
         let (name, before) = (taken.task.name(), taken.tries);
-        let change = self.change(move |connection| {
+        let change = self.database.change(move |connection| {
             Box::pin(async move {
                 let query =
                     sqlx::query("UPDATE tasks SET due = $2, tries = $3 WHERE name = $1 AND tries = $4");
@@ -216,23 +108,11 @@ impl Store {
     pub async fn hurry(&self, task: &Task) -> sqlx::Result<()> {
         let query = "INSERT INTO tasks (name, due, tries) VALUES ($1, $2, 0) ON CONFLICT (name) DO UPDATE SET due = $2, tries = 0";
         let query = sqlx::query(query).bind(task.name()).bind(millis(fairpost::now()));
-        self.change(|connection| Box::pin(async move { query.execute(connection).await.map(|_| ()) }))
+        self.database
+            .change(|connection| Box::pin(async move { query.execute(connection).await.map(|_| ()) }))
             .await?;
-        crate::tasks::wake();
+        self.announce_task();
         Ok(())
-    }
-
-    /// How many tasks are overdue by more than `span`, and how many there are.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be read.
-    pub async fn backlog(&self, now: Timestamp, span: Span) -> sqlx::Result<(u64, u64)> {
-        let query = "SELECT COUNT(*) AS number, COALESCE(SUM(CASE WHEN due < $1 THEN 1 ELSE 0 END), 0) AS late FROM tasks";
-        let before = millis(now).saturating_sub(i64::try_from(span.millis()).unwrap_or(i64::MAX));
-        let row = sqlx::query(query).bind(before).fetch_one(self.pool()).await?;
-        let (late, number): (i64, i64) = (row.try_get("late")?, row.try_get("number")?);
-        Ok((u64::try_from(late).unwrap_or_default(), u64::try_from(number).unwrap_or_default()))
     }
 }
 

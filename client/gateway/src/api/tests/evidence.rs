@@ -3,7 +3,7 @@
 use fairpost::spool::Spool;
 
 use super::Site;
-use crate::store::mails::Stage;
+use crate::model::Stage;
 
 #[tokio::test]
 async fn files_come_whole_with_their_types() {

@@ -13,8 +13,8 @@ use tokio::process::Command;
 use super::Site;
 use super::told::Receiver;
 use crate::Gateway;
-use crate::store::mails::Stage;
-use crate::store::tasks::{Progress, Task};
+use crate::model::Stage;
+use crate::model::{Progress, Task};
 
 const CERTIFICATE: &[u8] = b"%PDF-1.7 certificate";
 
@@ -32,9 +32,11 @@ async fn work(gateway: Arc<Gateway>) {
                     gateway.store.files().put(&mail.certificate_file(), certificate).await.unwrap();
                     reached(Stage::Accepted)
                 }
-                Task::Follow { .. } | Task::Notify { .. } => Progress::Done,
+                Task::Follow { .. } | Task::Notify { .. } | Task::Report { .. } => Progress::Done,
                 Task::Withdraw { .. } => reached(Stage::Withdrawn),
-                Task::Call { stage, .. } => crate::api::call(&gateway, mail, *stage).await.unwrap(),
+                Task::Call { stage, .. } => {
+                    gateway.webhooks.tell(&mail, *stage, fairpost::now()).await.unwrap()
+                }
             };
             match progress {
                 Progress::Again(at) => gateway.store.put_back(&taken, at, false).await.unwrap(),

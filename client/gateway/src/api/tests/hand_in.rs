@@ -5,7 +5,7 @@ use fairpost::SealedMail;
 use serde_json::{Value, json};
 
 use super::Site;
-use crate::store::mails::Stage;
+use crate::model::Stage;
 
 const RAW: (&str, &str) = ("content-type", "message/rfc822");
 const WHOLE: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice\r\nMessage-ID: <1@example.org>\r\n\r\nJune.\r\n";
@@ -124,4 +124,58 @@ async fn only_undecided_mails_are_withdrawn() {
     }
     let tasks = site.gateway.store.take_tasks(fairpost::now(), 10).await.unwrap();
     assert_eq!(tasks.iter().map(|taken| taken.task.kind()).collect::<Vec<_>>(), ["withdraw"; 2]);
+}
+
+#[tokio::test]
+async fn several_addresses_are_refused() {
+    let site = Site::new().await;
+    for (field, list) in [
+        ("to", "A <a@example.net>, B <b@example.net>"),
+        ("to", "a@example.net, b@example.net"),
+        ("from", "eve@example.com <anna@example.org>"),
+    ] {
+        let mut mail = new_mail();
+        mail[field] = list.into();
+        let answer = site.post("/v1/mails", &mail).await;
+        assert_eq!((answer.status, answer.text("field").as_str()), (422, field), "{list}");
+    }
+    let path = "/v1/mails?to=a@example.net,%3Cb@example.net%3E";
+    assert_eq!(site.ask(Method::POST, path, &[RAW], WHOLE).await.status, 422);
+}
+
+#[tokio::test]
+async fn a_query_beside_json_counts_or_conflicts() {
+    let site = Site::new().await;
+    let mut mail = new_mail();
+    for (query, field) in [("days=8", "days"), ("to=carla@example.net", "to"), ("language=xx", "language")] {
+        let answer = site.post(&format!("/v1/mails?{query}"), &mail).await;
+        assert_eq!((answer.status, answer.text("field").as_str()), (422, field));
+    }
+    mail.as_object_mut().unwrap().remove("days");
+    let id = site.post("/v1/mails?days=9&language=it&to=ben@example.net", &mail).await.text("id");
+    let sent = site.gateway.store.mail(&id).await.unwrap().unwrap();
+    assert_eq!((sent.expires.seconds() - sent.created.seconds(), sent.language.as_str()), (9 * 86_400, "it"));
+}
+
+#[tokio::test]
+async fn input_that_no_call_reads_is_refused() {
+    let site = Site::new().await;
+    let id = site.add_mail("anna@example.org", Stage::Sent, 0).await.id;
+    let (json, hook) = ([("content-type", "application/json")], r#"{"url": "https://example.org/hook"}"#);
+    for (method, path, body, status) in [
+        (Method::GET, format!("/v1/mails/{id}?language=de"), "", 400),
+        (Method::GET, "/v1/mails".to_owned(), r#"{"stage": "accepted"}"#, 400),
+        (Method::POST, "/v1/webhooks?events=mail.sent".to_owned(), hook, 400),
+        (Method::POST, format!("/v1/mails/{id}/withdraw"), r#"{"reason": "typo"}"#, 400),
+        (Method::POST, format!("/v1/mails/{id}/withdraw"), "{}", 202),
+    ] {
+        assert_eq!(site.ask(method, &path, &json, body).await.status, status, "{path} {body}");
+    }
+}
+
+#[tokio::test]
+async fn the_apis_own_size_limit_counts() {
+    let site = Site::with("max_bytes = 30000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 1000").await;
+    let mail = format!("{WHOLE}{}", "June.\r\n".repeat(3000));
+    assert_eq!(site.ask(Method::POST, "/v1/mails?to=ben@example.net", &[RAW], mail).await.status, 201);
 }

@@ -4,8 +4,8 @@ use axum::http::Method;
 use serde_json::Value;
 
 use super::Site;
-use crate::api::keys::Keys;
-use crate::store::mails::Stage;
+use crate::api::keys;
+use crate::model::Stage;
 
 fn ids(list: &Value) -> Vec<String> {
     list["mails"].as_array().unwrap().iter().map(|mail| mail["id"].as_str().unwrap().to_owned()).collect()
@@ -72,13 +72,13 @@ async fn others_mails_are_not_found() {
 #[tokio::test]
 async fn a_removed_key_is_refused() {
     let site = Site::new().await;
-    let keys = Keys::open(&site.gateway.store).await.unwrap();
+    let database = site.gateway.store.database();
     assert_eq!(site.get("/v1/mails").await.status, 200);
-    let [key] = keys.list().await.unwrap().try_into().unwrap();
+    let [key] = database.api_keys().await.unwrap().try_into().unwrap();
     assert_eq!((key.name.as_str(), key.owner.to_string().as_str()), ("Invoices", "example.org"));
     assert!(key.used.is_some());
-    assert!(keys.remove(&key.id).await.unwrap());
-    assert!(!keys.remove(&key.id).await.unwrap());
+    assert!(database.remove_api_key(&key.id).await.unwrap());
+    assert!(!database.remove_api_key(&key.id).await.unwrap());
     let refused = site.get("/v1/mails").await;
     assert_eq!(refused.problem(), (401, "unauthorized".to_owned()));
     assert!(refused.header("www-authenticate").unwrap().starts_with("Bearer"));
@@ -94,7 +94,7 @@ async fn a_removed_key_is_refused() {
 #[tokio::test]
 async fn keys_are_for_customers_alone() {
     let site = Site::new().await;
-    let keys = Keys::open(&site.gateway.store).await.unwrap();
+    let database = site.gateway.store.database();
     for (owner, name) in [
         ("example.net", "a"),
         ("eve@example.net", "a"),
@@ -103,9 +103,9 @@ async fn keys_are_for_customers_alone() {
         ("example.org", ""),
         ("example.org", "a\nb"),
     ] {
-        assert!(keys.add(&site.gateway.config, owner, name).await.is_err(), "{owner:?} {name:?}");
+        assert!(keys::add(database, &site.gateway.config, owner, name).await.is_err(), "{owner:?} {name:?}");
     }
-    let (key, _) = keys.add(&site.gateway.config, " Anna <anna@Example.ORG> ", "a").await.unwrap();
+    let (key, _) = keys::add(database, &site.gateway.config, " Anna <anna@Example.ORG> ", "a").await.unwrap();
     assert_eq!(key.owner.to_string(), "anna@example.org");
 }
 

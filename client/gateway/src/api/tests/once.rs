@@ -5,7 +5,7 @@ use fairpost::Timestamp;
 use serde_json::{Value, json};
 
 use super::{Answer, Site};
-use crate::store::mails::millis;
+use crate::store::millis;
 
 pub(super) fn new_mail() -> Value {
     let file = json!({"name": "a.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"});
@@ -20,7 +20,7 @@ pub(super) async fn send(site: &Site, key: &str, mail: &Value) -> Answer {
 /// Has the database forget the answers, as if their gateway had died before it noted them, at this time.
 pub(super) async fn lose_answers(site: &Site, lease: Timestamp) {
     let query = "UPDATE api_requests SET answer = NULL, lease = $1";
-    sqlx::query(query).bind(millis(lease)).execute(site.gateway.store.pool()).await.unwrap();
+    sqlx::query(query).bind(millis(lease)).execute(&*site.gateway.store.database().pool()).await.unwrap();
 }
 
 #[tokio::test]
@@ -80,6 +80,6 @@ async fn answers_are_kept_for_a_day() {
     let site = Site::new().await;
     let first = send(&site, "a", &new_mail()).await;
     let query = "UPDATE api_requests SET created = created - 86400001";
-    sqlx::query(query).execute(site.gateway.store.pool()).await.unwrap();
+    sqlx::query(query).execute(&*site.gateway.store.database().pool()).await.unwrap();
     assert_ne!(send(&site, "a", &new_mail()).await.text("id"), first.text("id"));
 }

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::Site;
 use super::once::{lose_answers, new_mail, send};
 use super::told::{Receiver, add, tell};
-use crate::api::keys::Keys;
-use crate::store::mails::Stage;
-use crate::store::tasks::Progress;
+
+use crate::model::Progress;
+use crate::model::Stage;
 use crate::testing::postgres::Server;
 
 #[tokio::test]
@@ -47,8 +47,8 @@ async fn postgresql_serves_as_sqlite_does() {
     assert_eq!(enabled.json()["disabled"], Value::Null);
     assert_eq!(site.ask(Method::DELETE, &format!("/v1/webhooks/{id}"), &[], "").await.status, 204);
 
-    let keys = Keys::open(&site.gateway.store).await.unwrap();
-    let [key] = keys.list().await.unwrap().try_into().unwrap();
-    assert!(keys.remove(&key.id).await.unwrap());
+    let database = site.gateway.store.database();
+    let [key] = database.api_keys().await.unwrap().try_into().unwrap();
+    assert!(database.remove_api_key(&key.id).await.unwrap());
     assert_eq!(site.get("/v1/mails").await.status, 401);
 }

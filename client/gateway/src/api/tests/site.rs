@@ -11,9 +11,9 @@ use tower::ServiceExt as _;
 
 use super::described;
 use crate::api::description;
-use crate::api::keys::Keys;
+use crate::api::keys;
 use crate::api::problem::{self, Problem};
-use crate::store::mails::{Mail, Stage};
+use crate::model::{Mail, Stage};
 use crate::testing::Provider;
 use crate::{Gateway, api};
 
@@ -65,14 +65,14 @@ impl Site {
 
     async fn open(provider: Arc<Provider>, settings: String) -> Self {
         let gateway = Gateway::open(provider.config(&settings)).await.unwrap();
-        let router = api::router(Arc::clone(&gateway)).await.unwrap();
+        let router = api::router(Arc::clone(&gateway)).unwrap();
         Self { gateway, router, key: String::new(), provider, settings }
     }
 
     /// The secret of a new key.
     pub(super) async fn key_for(&self, owner: &str) -> String {
-        let keys = Keys::open(&self.gateway.store).await.unwrap();
-        keys.add(&self.gateway.config, owner, "Invoices").await.unwrap().1
+        let database = self.gateway.store.database();
+        keys::add(database, &self.gateway.config, owner, "Invoices").await.unwrap().1
     }
 
     pub(super) async fn get(&self, path: &str) -> Answer {

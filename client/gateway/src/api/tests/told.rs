@@ -20,8 +20,8 @@ use tokio::time::sleep;
 
 use super::{Site, described};
 use crate::api::description;
-use crate::store::mails::{Mail, Stage};
-use crate::store::tasks::Progress;
+use crate::model::Progress;
+use crate::model::{Mail, Stage};
 
 /// A program that is called.
 pub(super) struct Receiver {

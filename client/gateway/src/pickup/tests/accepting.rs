@@ -7,9 +7,9 @@ use axum::http::{Method, StatusCode};
 use fairpost::{Protocol, Span, Verdict};
 
 use super::{Browser, CUSTOMER, MAIL, RECIPIENT, State, World};
+use crate::model::Task;
+use crate::model::{Mail, Stage};
 use crate::pickup::outside::Request;
-use crate::store::mails::{Mail, Stage};
-use crate::store::tasks::Task;
 
 #[tokio::test]
 async fn looking_signs_nothing_and_shows_no_content() {

@@ -1,6 +1,7 @@
 //! The pages as browsers get them, with a real store. The cluster is a key that a test holds, and Postfix a list of mails.
 
 mod accepting;
+mod obstacles;
 mod pages;
 mod postgresql;
 mod reading;
@@ -28,10 +29,10 @@ use rand::rngs::OsRng;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 
-use super::outside::{Outside, Request, Unanswered};
+use super::outside::{Outside, Request, Route, Unanswered};
 use super::{Pickup, router};
-use crate::store::deliveries::Delivery;
-use crate::{Config, Gateway, relay};
+use crate::model::Delivery;
+use crate::{Config, Gateway, smtp};
 
 pub(super) const SENDER: &str = "o'neil&anna@example.org";
 pub(super) const RECIPIENT: &str = "ben@example.net";
@@ -57,6 +58,7 @@ pub(super) struct Fake {
     /// What was signed, by which key.
     pub(super) signed: Mutex<Vec<(Request, KeyId)>>,
     pub(super) mails: Mutex<Vec<(Address, Vec<u8>)>>,
+    pub(super) routes: Mutex<Vec<Route>>,
     pub(super) state: Mutex<State>,
     /// Told when a request has come, and waited for before it is answered, in [`State::Waiting`].
     pub(super) arrived: Notify,
@@ -133,13 +135,19 @@ impl Outside for Arc<Fake> {
         unreachable!("no sender deceives anybody here")
     }
 
-    fn send<'a>(&'a self, to: &'a Address, mut mail: Spool) -> BoxFuture<'a, Result<(), relay::Error>> {
+    fn send<'a>(
+        &'a self,
+        route: Route,
+        to: &'a Address,
+        mut mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>> {
         Box::pin(async move {
             if *self.state.lock().unwrap() == State::Unreachable {
-                return Err(relay::Error::Temporary("nobody is there".to_owned()));
+                return Err(smtp::Error::Temporary("nobody is there".to_owned()));
             }
             let mut bytes = Vec::new();
             mail.read_to_end(&mut bytes).unwrap();
+            self.routes.lock().unwrap().push(route);
             self.mails.lock().unwrap().push((to.clone(), bytes));
             Ok(())
         })
@@ -219,6 +227,7 @@ impl World {
             verdicts: Mutex::default(),
             signed: Mutex::default(),
             mails: Mutex::default(),
+            routes: Mutex::default(),
             state: Mutex::new(State::Well),
             arrived: Notify::new(),
             goes_on: Notify::new(),

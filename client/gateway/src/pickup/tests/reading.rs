@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use fairpost::Timestamp;
 
 use super::{MAIL, RECIPIENT, State, World};
-use crate::store::mails::millis;
+use crate::store::millis;
 
 /// A mail with HTML, its own picture, and files with odd names.
 const RICH: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r\nMIME-Version: 1.0\r\n\
@@ -109,7 +109,7 @@ async fn reading_ends_after_an_hour_or_at_once() {
     let mut browser = world.accept(&delivery).await;
     assert_eq!((browser.get(&mail).await.status, world.signed().len()), (StatusCode::OK, 1));
     let hour_ago = Timestamp::from_seconds(fairpost::now().seconds()).unwrap();
-    let pool = world.gateway.store.pool();
+    let pool = &*world.gateway.store.database().pool();
     sqlx::query("UPDATE pickup_sessions SET ends = $1").bind(millis(hour_ago)).execute(pool).await.unwrap();
     let page = browser.get(&mail).await;
     assert!(

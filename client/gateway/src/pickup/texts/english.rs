@@ -58,6 +58,8 @@ pub(super) const TEXTS: Texts = Texts {
         old: "This code is not good any more. Have a new one sent.",
         closed: "A wrong code was typed ten times. To protect your mail, no code is taken until {time}. Come back to this page after that, and have a new code sent. Was it not you? Then somebody else knows the link to this page. Without a code from your mailbox nobody can read or accept the mail.",
         too_many: "Five codes were sent within an hour. Use the one from our newest mail, or have another one sent after {time}.",
+        bounced: "The mail with the code could not be delivered to {recipient}. Check that your mailbox has room \
+                  and accepts our mails, then have a new code sent.",
         unsent: "The code could not be sent just now. Nothing is lost: try again in a few minutes.",
     },
     decline: Decline {
@@ -74,6 +76,11 @@ pub(super) const TEXTS: Texts = Texts {
         withdrawn: [
             "This mail was called off",
             "{sender} has called it off before it was accepted. It can't be opened any more, and you need not do anything.",
+        ],
+        undeliverable: [
+            "This mail could not be delivered",
+            "A mail server reported that the invitation did not reach you, so the mail was withdrawn \
+             automatically. It can't be opened any more. If you need it, ask {sender} to send it again.",
         ],
         refused: [
             "You have declined this mail",
@@ -101,6 +108,16 @@ pub(super) const TEXTS: Texts = Texts {
         elsewhere: [
             "Nothing was done",
             "The request came from another website. Open the link from your mail, and go on from there.",
+        ],
+        certificate_rejected: [
+            "This mail can't be answered",
+            "A certificate that it depends on was revoked or is no longer valid, so your answer was not recorded. \
+             That is not your fault, and trying again will not help. Ask {sender} to send the mail again.",
+        ],
+        foreign_key: [
+            "This mail can't be opened here",
+            "It is sealed for a key of yours that this service does not have. Open the attachment of the \
+             invitation with the program fairpost, or ask {sender} to send the mail again.",
         ],
         ours: [
             "Something went wrong here",

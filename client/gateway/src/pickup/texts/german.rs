@@ -58,6 +58,8 @@ pub(super) const TEXTS: Texts = Texts {
         old: "Dieser Code gilt nicht mehr. Lassen Sie sich einen neuen schicken.",
         closed: "Zehnmal wurde ein falscher Code eingegeben. Zum Schutz Ihrer E-Mail wird bis {time} kein Code angenommen. Kommen Sie danach auf diese Seite zurück, und lassen Sie sich einen neuen schicken. Waren Sie das nicht? Dann kennt noch jemand den Link zu dieser Seite. Ohne einen Code aus Ihrem Postfach kann niemand die E-Mail lesen oder annehmen.",
         too_many: "In einer Stunde wurden fünf Codes verschickt. Nehmen Sie den aus unserer neuesten E-Mail, oder lassen Sie sich nach {time} einen weiteren schicken.",
+        bounced: "Die E-Mail mit dem Code konnte nicht an {recipient} zugestellt werden. Prüfen Sie, ob Ihr Postfach \
+                  Platz hat und unsere E-Mails annimmt, und lassen Sie sich dann einen neuen Code schicken.",
         unsent: "Der Code konnte gerade nicht verschickt werden. Es ist nichts verloren: Versuchen Sie es in ein paar Minuten noch einmal.",
     },
     decline: Decline {
@@ -74,6 +76,12 @@ pub(super) const TEXTS: Texts = Texts {
         withdrawn: [
             "Diese E\u{2011}Mail wurde zurückgezogen",
             "{sender} hat sie zurückgezogen, bevor sie angenommen wurde. Sie lässt sich nicht mehr öffnen, und Sie müssen nichts tun.",
+        ],
+        undeliverable: [
+            "Dieses Einschreiben konnte nicht zugestellt werden",
+            "Ein Mailserver hat gemeldet, dass die Einladung Sie nicht erreicht hat. Deshalb wurde das Einschreiben \
+             automatisch zurückgezogen und lässt sich nicht mehr öffnen. Wenn Sie es brauchen, bitten Sie {sender}, \
+             es noch einmal zu schicken.",
         ],
         refused: [
             "Sie haben diese E\u{2011}Mail abgelehnt",
@@ -101,6 +109,17 @@ pub(super) const TEXTS: Texts = Texts {
         elsewhere: [
             "Es ist nichts geschehen",
             "Die Anfrage kam von einer anderen Website. Öffnen Sie den Link aus Ihrer E-Mail, und machen Sie dort weiter.",
+        ],
+        certificate_rejected: [
+            "Dieses Einschreiben lässt sich nicht beantworten",
+            "Ein Zertifikat, von dem es abhängt, wurde widerrufen oder gilt nicht mehr. Ihre Antwort wurde deshalb \
+             nicht aufgezeichnet. Das liegt nicht an Ihnen, und ein neuer Versuch hilft nicht. Bitten Sie {sender}, \
+             es noch einmal zu schicken.",
+        ],
+        foreign_key: [
+            "Dieses Einschreiben lässt sich hier nicht öffnen",
+            "Es ist für einen Ihrer Schlüssel versiegelt, den dieser Dienst nicht hat. Öffnen Sie den Anhang der \
+             Einladung mit dem Programm fairpost, oder bitten Sie {sender}, es noch einmal zu schicken.",
         ],
         ours: [
             "Hier ist etwas schiefgegangen",

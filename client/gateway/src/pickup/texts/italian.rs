@@ -58,6 +58,8 @@ pub(super) const TEXTS: Texts = Texts {
         old: "Questo codice non è più valido. Se ne faccia inviare uno nuovo.",
         closed: "È stato inserito dieci volte un codice sbagliato. Per proteggere il Suo messaggio non si accettano codici fino alle {time}. Dopo torni su questa pagina e si faccia inviare un nuovo codice. Non è stato Lei? Allora qualcun altro conosce il link a questa pagina. Senza un codice dalla Sua casella nessuno può leggere o accettare il messaggio.",
         too_many: "In un'ora sono stati inviati cinque codici. Usi quello della nostra e-mail più recente, o se ne faccia inviare un altro dopo le {time}.",
+        bounced: "Non è stato possibile consegnare a {recipient} l'e-mail con il codice. Controlli che la sua casella \
+                  abbia spazio e accetti le nostre e-mail, poi si faccia inviare un nuovo codice.",
         unsent: "Al momento non è stato possibile inviare il codice. Non si è perso nulla: riprovi tra qualche minuto.",
     },
     decline: Decline {
@@ -74,6 +76,11 @@ pub(super) const TEXTS: Texts = Texts {
         withdrawn: [
             "Questo messaggio è stato annullato",
             "{sender} lo ha annullato prima che fosse accettato. Non si può più aprire, e Lei non deve fare nulla.",
+        ],
+        undeliverable: [
+            "Non è stato possibile consegnare questa raccomandata",
+            "Un server di posta ha segnalato che l'invito non le è arrivato, perciò la raccomandata è stata ritirata \
+             automaticamente e non si può più aprire. Se le serve, chieda a {sender} di inviarla di nuovo.",
         ],
         refused: [
             "Ha rifiutato questo messaggio",
@@ -101,6 +108,16 @@ pub(super) const TEXTS: Texts = Texts {
         elsewhere: [
             "Non è successo nulla",
             "La richiesta è arrivata da un altro sito. Apra il link dalla Sua e-mail e prosegua da lì.",
+        ],
+        certificate_rejected: [
+            "Non è possibile rispondere a questa raccomandata",
+            "Un certificato da cui dipende è stato revocato o non è più valido, perciò la sua risposta non è stata \
+             registrata. Non dipende da lei e riprovare non serve. Chieda a {sender} di inviarla di nuovo.",
+        ],
+        foreign_key: [
+            "Questa raccomandata non si può aprire qui",
+            "È sigillata per una sua chiave che questo servizio non possiede. Apra l'allegato dell'invito con il \
+             programma fairpost, oppure chieda a {sender} di inviarla di nuovo.",
         ],
         ours: [
             "Qualcosa qui non ha funzionato",

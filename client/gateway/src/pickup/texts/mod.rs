@@ -9,7 +9,8 @@ mod italian;
 use fairpost::{Span, Timestamp};
 use time::OffsetDateTime;
 
-use crate::texts::Language;
+use crate::i18n::Language;
+pub(super) use crate::i18n::fill;
 
 /// All texts in one language.
 pub(super) struct Texts {
@@ -76,6 +77,7 @@ pub(super) struct Code {
     pub(super) closed: &'static str,
     pub(super) too_many: &'static str,
     pub(super) unsent: &'static str,
+    pub(super) bounced: &'static str,
 }
 
 /// Asking once more before a mail is declined.
@@ -90,6 +92,7 @@ pub(super) struct Decline {
 pub(super) struct Ends {
     pub(super) expired: [&'static str; 2],
     pub(super) withdrawn: [&'static str; 2],
+    pub(super) undeliverable: [&'static str; 2],
     pub(super) refused: [&'static str; 2],
 }
 
@@ -102,6 +105,8 @@ pub(super) struct Faults {
     pub(super) identify: [&'static str; 2],
     pub(super) elsewhere: [&'static str; 2],
     pub(super) ours: [&'static str; 2],
+    pub(super) certificate_rejected: [&'static str; 2],
+    pub(super) foreign_key: [&'static str; 2],
     pub(super) fraud: [&'static str; 2],
     pub(super) fraud_proof: [&'static str; 2],
     pub(super) back: &'static str,
@@ -178,19 +183,6 @@ impl Texts {
         let span = format!("{number} {}", if number == 1 { one } else { several });
         fill(self.remaining, &[("span", &span)])
     }
-}
-
-/// Puts facts in their places. What a fact says is not looked into again.
-pub(super) fn fill(text: &str, facts: &[(&str, &str)]) -> String {
-    let mut filled = String::with_capacity(text.len() + 64);
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once('{') {
-        filled.push_str(before);
-        let (name, behind) = after.split_once('}').unwrap_or((after, ""));
-        filled.push_str(facts.iter().find(|(fact, _)| *fact == name).map_or("", |(_, value)| value));
-        rest = behind;
-    }
-    filled + rest
 }
 
 /// The longest pause that a page speaks of: an hour.

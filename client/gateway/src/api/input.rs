@@ -1,0 +1,39 @@
+//! Refuses input that a route would ignore: whoever sends it believes that it has an effect.
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
+
+use super::problem::{Code, Problem};
+
+/// What HTTP libraries send in place of no body.
+const EMPTY_BODIES: [&[u8]; 3] = [b"", b"{}", b"null"];
+/// No body that counts as empty is longer.
+const MAX_EMPTY_BYTES: usize = 64;
+
+/// Which parts of a request a route reads.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Input {
+    pub(super) has_query: bool,
+    pub(super) has_body: bool,
+}
+
+impl Input {
+    pub(super) async fn check(self, mut request: Request, next: Next) -> Result<Response, Problem> {
+        let refuse = |part: &str| {
+            let detail = format!("This call takes no {part}. /v1/openapi.json lists what it takes.");
+            Problem::new(Code::InvalidRequest, detail)
+        };
+        if !self.has_query && request.uri().query().is_some_and(|query| !query.is_empty()) {
+            return Err(refuse("query parameters"));
+        }
+        if !self.has_body {
+            let body = to_bytes(std::mem::replace(request.body_mut(), Body::empty()), MAX_EMPTY_BYTES).await;
+            if !body.is_ok_and(|body| EMPTY_BODIES.contains(&body.trim_ascii())) {
+                return Err(refuse("body"));
+            }
+        }
+        Ok(next.run(request).await)
+    }
+}

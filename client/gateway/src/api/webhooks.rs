@@ -1,0 +1,201 @@
+//! The endpoints at which customers' programs want to hear what becomes of their mails.
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::Response;
+use axum::{Extension, Json};
+use fairpost::Timestamp;
+use rand::RngCore as _;
+use rand::rngs::OsRng;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::problem::{Code, Problem};
+use super::repeats::{Answer, once};
+use super::{Shared, body};
+use crate::model::{Event, Key};
+use crate::store::webhooks::Endpoint;
+use crate::webhooks::signature;
+
+/// The most endpoints of one owner.
+const MOST: i64 = 16;
+
+/// An endpoint to be called.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewWebhook {
+    /// Where the gateway sends events to, by POST: an address with `https://` that the internet reaches.
+    #[schema(format = "uri", example = "https://example.org/fairpost")]
+    url: String,
+    /// The events that it wants; all if nothing is said.
+    #[serde(default)]
+    #[schema(example = json!(["mail.accepted", "mail.refused"]))]
+    events: Vec<String>,
+}
+
+/// An endpoint that is called.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(super) struct Webhook {
+    /// Its id.
+    #[schema(example = "whk_1f0e2d3c4b5a")]
+    id: String,
+    /// Where events go.
+    #[schema(format = "uri", example = "https://example.org/fairpost")]
+    url: String,
+    /// The events that it wants; none: all.
+    #[schema(example = json!(["mail.accepted", "mail.refused"]))]
+    events: Vec<String>,
+    /// When it was made.
+    #[schema(format = DateTime, example = "2026-03-02T09:00:00Z")]
+    created: String,
+    /// Since when it has taken no event; null if it took the last one.
+    #[schema(required, format = DateTime, example = "2026-03-04T10:00:00Z")]
+    failing_since: Option<String>,
+    /// Why it has not taken the last event; null if it has.
+    #[schema(required, example = "The answer was 500 Internal Server Error.")]
+    failure: Option<String>,
+    /// When it was switched off, since it took nothing for three days or answered 410; null if it is on.
+    #[schema(required, format = DateTime, example = "2026-03-07T10:00:00Z")]
+    disabled: Option<String>,
+    /// The secret with which events are signed. It is shown once, when the endpoint is made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD")]
+    secret: Option<String>,
+}
+
+impl Webhook {
+    fn new(endpoint: &Endpoint, secret: Option<String>) -> Self {
+        let time = |time: &Option<Timestamp>| time.as_ref().map(Timestamp::to_string);
+        Self {
+            id: endpoint.id.clone(),
+            url: endpoint.url.clone(),
+            events: endpoint.events.clone(),
+            created: endpoint.created.to_string(),
+            failing_since: time(&endpoint.failing),
+            failure: (!endpoint.failure.is_empty()).then(|| endpoint.failure.clone()),
+            disabled: time(&endpoint.disabled),
+            secret,
+        }
+    }
+}
+
+/// All endpoints.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(super) struct WebhookList {
+    /// The endpoints, the oldest first.
+    webhooks: Vec<Webhook>,
+}
+
+/// Add an endpoint
+///
+/// It is called for the mails that this key may see. Events are signed as the [Standard Webhooks](https://www.standardwebhooks.com) specification says: verify them with one of its libraries and the `secret` in the answer, which is shown this once.
+///
+/// Answer with 2xx within 20 seconds. Else the event comes again, with growing pauses, for three days. An event can come more than once, always with the same `webhook-id`, and events can come in another order.
+#[utoipa::path(post, path = "/v1/webhooks", operation_id = "add_webhook", tag = "Webhooks",
+    params(("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours, and one endpoint.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d12")),
+    request_body = NewWebhook,
+    responses((status = 201, description = "It is called from now on.", body = Webhook)))]
+pub(super) async fn add(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    uri: Uri,
+    headers: HeaderMap,
+    content: Body,
+) -> Result<Response, Problem> {
+    let (new, digest): (NewWebhook, String) = body::receive_json(&headers, &uri, content).await?;
+    let webhooks = &api.gateway.webhooks;
+    webhooks.check_url(&new.url).map_err(|problem| Problem::field("url", problem))?;
+    let kinds = Event::kinds();
+    if let Some(unknown) = new.events.iter().find(|event| !kinds.contains(event)) {
+        let detail = format!("{unknown:?} is none of {}.", kinds.join(", "));
+        return Err(Problem::field("events", detail));
+    }
+    let work = async |_| {
+        let secret = signature::new_secret();
+        let mut id = [0; 8];
+        OsRng.fill_bytes(&mut id);
+        let endpoint = Endpoint {
+            id: format!("whk_{}", hex::encode(id)),
+            url: new.url,
+            events: new.events,
+            secret: api.gateway.vault.encrypt(secret.as_bytes()).map_err(Problem::internal)?,
+            created: fairpost::now(),
+            failing: None,
+            failure: String::new(),
+            disabled: None,
+        };
+        if !webhooks.endpoints.add(&key.owner, &endpoint, MOST).await? {
+            let detail = format!(
+                "There are {MOST} endpoints, and no more are taken. Remove one: `DELETE /v1/webhooks/ID`."
+            );
+            return Err(Problem::new(Code::TooManyWebhooks, detail));
+        }
+        let location = Some(format!("/v1/webhooks/{}", endpoint.id));
+        Answer::new(StatusCode::CREATED, location, &Webhook::new(&endpoint, Some(secret.to_string())))
+    };
+    once(&api.gateway, &key.owner, &headers, &digest, work).await
+}
+
+/// List endpoints
+#[utoipa::path(get, path = "/v1/webhooks", operation_id = "list_webhooks", tag = "Webhooks",
+    responses((status = 200, description = "All endpoints of the key's owner.", body = WebhookList)))]
+pub(super) async fn list(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+) -> Result<Json<WebhookList>, Problem> {
+    let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
+    let webhooks = endpoints.iter().map(|endpoint| Webhook::new(endpoint, None)).collect();
+    Ok(Json(WebhookList { webhooks }))
+}
+
+/// Ask for an endpoint
+#[utoipa::path(get, path = "/v1/webhooks/{id}", operation_id = "get_webhook", tag = "Webhooks",
+    params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
+    responses((status = 200, description = "The endpoint, and whether it takes events.", body = Webhook)))]
+pub(super) async fn show(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Json<Webhook>, Problem> {
+    let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
+    let found = endpoints.iter().find(|endpoint| endpoint.id == id).ok_or_else(|| unknown(&id))?;
+    Ok(Json(Webhook::new(found, None)))
+}
+
+/// Switch an endpoint on again
+///
+/// What happened while it was off is in `GET /v1/mails`.
+#[utoipa::path(post, path = "/v1/webhooks/{id}/enable", operation_id = "enable_webhook", tag = "Webhooks",
+    params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
+    responses((status = 200, description = "It is called from now on.", body = Webhook)))]
+pub(super) async fn enable(
+    state: State<Shared>,
+    key: Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Json<Webhook>, Problem> {
+    if !state.gateway.webhooks.endpoints.enable(&key.owner, &id).await? {
+        return Err(unknown(&id));
+    }
+    show(state, key, Path(id)).await
+}
+
+/// Remove an endpoint
+#[utoipa::path(delete, path = "/v1/webhooks/{id}", operation_id = "remove_webhook", tag = "Webhooks",
+    params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
+    responses((status = 204, description = "It is not called any more.")))]
+pub(super) async fn remove(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, Problem> {
+    let is_removed = api.gateway.webhooks.endpoints.remove(&key.owner, &id).await?;
+    if is_removed { Ok(StatusCode::NO_CONTENT) } else { Err(unknown(&id)) }
+}
+
+fn unknown(id: &str) -> Problem {
+    let detail = format!(
+        "There is no endpoint with the id {id:?}. `GET /v1/webhooks` lists those of this key's owner."
+    );
+    Problem::new(Code::NotFound, detail)
+}

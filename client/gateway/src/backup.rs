@@ -1,0 +1,151 @@
+//! Backup and restore of database and files, while gateways run.
+//!
+//! A backup is a directory: `gateway.db` (SQLite, whatever the source is), `files/`, and the clusters' newest trust
+//! files. It needs no key and holds none.
+//!
+//! # Guarantees
+//!
+//! - The rows are those of one moment. Files are written before the rows that name them, so all of those are there.
+//! - `gateway.db` gets its name last: a backup that was interrupted has none, and is not restored.
+//! - A restore adds to no existing data, and writes all rows in one transaction, after the files.
+
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::Serialize;
+
+use crate::Config;
+use crate::files::Files;
+use crate::store::Database;
+use crate::store::snapshot::FileReference;
+
+const DATABASE: &str = "gateway.db";
+/// So many files are copied at a time.
+const CONCURRENCY: usize = 16;
+
+/// What was copied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Copied {
+    /// Mails of customers.
+    pub mails: u64,
+    /// Sealed mails, proofs and certificates.
+    pub files: u64,
+    /// Mails that an earlier version stored in the clear, and that are not encrypted yet.
+    pub unencrypted_mails: u64,
+    /// Files that the database names, and that were not there.
+    pub missing_files: Vec<String>,
+}
+
+/// Writes a backup into `directory`, which must be empty or missing.
+///
+/// # Errors
+///
+/// When the gateway's data can't be read, or the directory can't be written.
+pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
+    let database = Database::inspect(&config.database()).await?;
+    let database = database.context("there is no database yet: is `data` or `database` right?")?;
+    create_private(directory)?;
+    let is_empty = fairpost_api::platform::first_entry(directory)?.is_none();
+    ensure!(is_empty, "{} is not empty: each backup needs a new directory", directory.display());
+
+    let partial = directory.join(format!("{DATABASE}.partial"));
+    let snapshot = database.snapshot(&partial).await?;
+    let (from, to) = (Files::open(&config.files()).await?, files_in(directory).await?);
+    let copied = copy_files(&snapshot, &from, &to, Some(&database)).await?;
+    copy_trust_files(&config.data, directory)?;
+    snapshot.close_snapshot().await?;
+    fs::rename(partial, directory.join(DATABASE))?;
+    File::open(directory)?.sync_all()?;
+    Ok(copied)
+}
+
+/// Restores the backup in `directory` into the configured database and files. The database must be empty or missing.
+///
+/// # Errors
+///
+/// When the backup is incomplete, damaged or of a newer version, or the database is not empty.
+pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
+    let file = directory.join(DATABASE);
+    ensure!(file.is_file(), "{} is missing: this is no backup, or one that was interrupted", file.display());
+    create_private(&config.data)?;
+    // The backup itself stays as it is, and may be read-only.
+    let scratch = tempfile::tempdir_in(&config.data)?;
+    for name in [DATABASE, "gateway.db-wal"].into_iter().filter(|name| directory.join(name).exists()) {
+        std::io::copy(&mut File::open(directory.join(name))?, &mut File::create(scratch.path().join(name))?)?;
+    }
+    let snapshot = Database::open_snapshot(&scratch.path().join(DATABASE)).await;
+    let snapshot = snapshot.with_context(|| file.display().to_string())?;
+
+    let database = Database::open(&config.database()).await?;
+    database.expect_empty(&snapshot).await?;
+    let (from, to) = (Files::read_only(&directory.join("files")), Files::open(&config.files()).await?);
+    let copied = copy_files(&snapshot, &from, &to, None).await?;
+    copy_trust_files(directory, &config.data)?;
+    database.load(&snapshot).await?;
+    database.checkpoint().await?;
+    Ok(copied)
+}
+
+/// Copies the files that `snapshot` names. Those of mails that have left the `live` database since are not missed.
+async fn copy_files(
+    snapshot: &Database,
+    from: &Files,
+    to: &Files,
+    live: Option<&Database>,
+) -> anyhow::Result<Copied> {
+    let mails = snapshot.stages().await?.iter().map(|(_, number)| number).sum();
+    let mut copied =
+        Copied { mails, unencrypted_mails: snapshot.unencrypted_mails().await?, ..Copied::default() };
+    let copy = async |file: FileReference| {
+        let Some(content) = from.read(&file.name).await? else { return anyhow::Ok(Some(file)) };
+        to.put(&file.name, content).await.map(|()| None)
+    };
+    let mut after = String::new();
+    loop {
+        let files = snapshot.files_after(&after).await?;
+        let Some(last) = files.last() else { return Ok(copied) };
+        after = last.exchange.clone();
+        let results: Vec<_> = stream::iter(files).map(&copy).buffered(CONCURRENCY).try_collect().await?;
+        for absent in results {
+            match (absent, live) {
+                (None, _) => copied.files += 1,
+                (Some(file), _) if !file.is_required => {}
+                (Some(file), Some(live)) if !live.has_exchange(&file.exchange).await? => {}
+                (Some(file), _) => copied.missing_files.push(file.name),
+            }
+        }
+    }
+}
+
+/// The configured trust file may name only servers that are long gone.
+fn copy_trust_files(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let entries = if from.is_dir() { fs::read_dir(from)?.collect::<Result<_, _>>()? } else { Vec::new() };
+    for entry in entries.into_iter().filter(is_trust) {
+        let path = entry.path();
+        let trust = fairpost::trust::load(&path).with_context(|| path.display().to_string())?;
+        fairpost::trust::keep(to, &trust)?;
+    }
+    Ok(())
+}
+
+fn is_trust(entry: &fs::DirEntry) -> bool {
+    entry.path().extension().is_some_and(|ending| ending == "trust")
+}
+
+async fn files_in(directory: &Path) -> anyhow::Result<Files> {
+    Files::open(&std::path::absolute(directory)?.join("files").display().to_string()).await
+}
+
+fn create_private(directory: &Path) -> anyhow::Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .with_context(|| directory.display().to_string())
+}

@@ -1,0 +1,83 @@
+use super::*;
+use crate::Gateway;
+use crate::testing::{Provider, files_with, postgres, released_gateway, send, stored_file};
+
+const NO_CARDS: &str = "cards.ask_providers = false";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_under_load_is_consistent() {
+    let (provider, server) = (Provider::new(), postgres::Server::start());
+    let postgresql = async |name| format!("database = '{}'", server.database(name).await);
+    for (name, from, to) in
+        [("a", String::new(), postgresql("target").await), ("b", postgresql("source").await, String::new())]
+    {
+        let gateway =
+            Gateway::open(provider.config(&format!("{from}\ndata = '{name}'\n{NO_CARDS}"))).await.unwrap();
+        let first = send(&gateway, "anna@example.org", "ben@example.net", "Termination").await;
+        let directory = provider.folder.path().join(format!("backup-{name}"));
+        let load = async {
+            for number in 0.. {
+                send(&gateway, "anna@example.org", "ben@example.net", &format!("Mail {number}")).await;
+            }
+        };
+        let saved = tokio::select! {
+            saved = Box::pin(save(&gateway.config, &directory)) => saved.unwrap(),
+            () = load => unreachable!("the load has no end"),
+        };
+        assert_eq!((saved.files, saved.missing_files.len()), (saved.mails, 0));
+        assert!(files_with(&directory, "Termination").is_empty());
+        assert!(!directory.join("gateway.db.partial-wal").exists());
+
+        let config = provider.config(&format!("{to}\ndata = 'restored-{name}'\n{NO_CARDS}"));
+        assert_eq!(Box::pin(restore(&config, &directory)).await.unwrap(), saved);
+        let restored = Gateway::open(config).await.unwrap();
+        assert_eq!(restored.store.mail(&first.id).await.unwrap().as_ref(), Some(&first));
+        let key = async |gateway: &Gateway| gateway.customers.identity(&first.sender).await.unwrap().key_id();
+        assert_eq!(key(&restored).await, key(&gateway).await);
+        // A mail, its link, its file and its task were written together.
+        assert_eq!(restored.store.database().backlog(fairpost::now()).await.unwrap().all, saved.mails);
+        for mail in restored.store.database().newest_mails(None, 10_000).await.unwrap() {
+            assert!(restored.store.delivery_by_exchange(&mail.exchange).await.unwrap().is_some());
+            let file = stored_file(&restored, &mail.sealed_file()).await;
+            assert!(file.is_some() && file == stored_file(&gateway, &mail.sealed_file()).await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn released_data_is_saved_without_being_migrated() {
+    let (directory, config) = released_gateway();
+    let backup = directory.path().join("backup");
+    let saved = Box::pin(save(&config, &backup)).await.unwrap();
+    assert_eq!(saved, Copied { mails: 10, files: 20, unencrypted_mails: 10, missing_files: vec![] });
+    let source = Database::inspect(&config.database()).await.unwrap().unwrap();
+    assert_eq!(source.schema_version().await.unwrap(), 1);
+
+    let config = Config { data: directory.path().join("restored"), ..config };
+    assert_eq!(Box::pin(restore(&config, &backup)).await.unwrap(), saved);
+    assert_eq!(
+        fs::read_dir(&config.data).unwrap().filter(|entry| is_trust(entry.as_ref().unwrap())).count(),
+        1
+    );
+    let restored = Gateway::open(config).await.unwrap();
+    let database = restored.store.database();
+    assert_eq!(database.newest_mails(None, 99).await.unwrap(), source.newest_mails(None, 99).await.unwrap());
+    assert_eq!(database.api_keys().await.unwrap(), source.api_keys().await.unwrap());
+}
+
+#[tokio::test]
+async fn gaps_and_overwrites_are_named() {
+    let provider = Provider::new();
+    let (config, backup) = (provider.config(NO_CARDS), provider.folder.path().join("backup"));
+    let error = |result: anyhow::Result<Copied>| result.unwrap_err().to_string();
+    assert!(error(Box::pin(save(&config, &backup)).await).contains("no database"));
+    let gateway = Gateway::open(config.clone()).await.unwrap();
+    let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lost").await;
+    gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
+
+    assert_eq!(Box::pin(save(&config, &backup)).await.unwrap().missing_files, [mail.sealed_file()]);
+    assert!(error(Box::pin(save(&config, &backup)).await).contains("is not empty"));
+    assert!(error(Box::pin(restore(&config, &backup)).await).contains("the database is not empty"));
+    fs::remove_file(backup.join(DATABASE)).unwrap();
+    assert!(error(Box::pin(restore(&config, &backup)).await).contains("interrupted"));
+}

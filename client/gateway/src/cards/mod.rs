@@ -1,0 +1,78 @@
+//! Cards: this provider's customers' for others, and other providers' for this gateway. With a recipient's card a mail is sealed under CMP2,
+//! and only the recipient and the sender can read it.
+//!
+//! # Specification
+//!
+//! Each provider can offer a directory, as OpenPGP's Web Key Directory does. For `ben@example.net` it is asked over HTTPS:
+//!
+//! ```text
+//! GET https://fairpost.example.net/.well-known/fairpost/card/HASH?l=ben
+//! HASH: SHA-256 of the whole address in small letters, "ben@example.net", in 64 hexadecimal digits
+//! ```
+//!
+//! | answer | means |
+//! |---|---|
+//! | 200 | the card, as `fairpost identity card` prints it. The media type does not count |
+//! | 404 | there is no card for this address, and the mail may be sealed to the address alone |
+//! | anything else, or none | nobody can tell now |
+//!
+//! A folder of files named after the hashes, on any web server, is a directory. `l`, the part before the @ as it was typed, is for servers
+//! that look further. The hash is of the whole address, so that one server can serve many domains, whatever host name a proxy in front of
+//! it passes on. Redirects are not followed. A card has 64 KiB at most. It is kept for an hour, and that there is none for ten minutes.
+//!
+//! Cards are signed and certified, so a directory is not believed: a card counts if an authority in a cluster's view vouches for its owner.
+//!
+//! # When a directory does not answer
+//!
+//! Sealing to the address alone, for somebody who has a card, would let the cluster read the mail. Whoever can cut a line could then have mails
+//! sealed so. But most domains have no directory at all, and their mail can't wait. So, as with mail servers' TLS policies (RFC 8461), what was
+//! seen before counts: mails to a domain whose directory has given a good card within 30 days wait for it, and others do not. The
+//! configuration can name a directory; that one is waited for from the first mail on. A provider that gives up its directory answers 404
+//! for a month.
+
+mod folder;
+mod remote;
+
+use fairpost::{Address, Card};
+
+use crate::config::Cards as Sources;
+use crate::store::Store;
+use folder::CardFolder;
+use remote::Directories;
+
+/// Where cards are asked for.
+pub(crate) const PATH: &str = "/.well-known/fairpost/card";
+
+/// The cards of recipients who are no customers.
+pub struct Cards {
+    folder: CardFolder,
+    directories: Directories,
+}
+
+impl Cards {
+    /// Looks in these places. Connects nowhere yet.
+    ///
+    /// # Errors
+    ///
+    /// When a directory's address is malformed.
+    pub fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
+        Ok(Self { folder: CardFolder::new(&sources.folder), directories: Directories::new(sources, store)? })
+    }
+
+    /// The recipient's card, if it is trusted; none if the mail is to be sealed to the address alone. The card's
+    /// address may differ from the recipient's in letter case, and is the one to seal to.
+    ///
+    /// # Errors
+    ///
+    /// When there may be a card that can't be had now: the mail has to wait.
+    pub async fn find(
+        &self,
+        recipient: &Address,
+        is_trusted: impl Fn(&Card) -> bool,
+    ) -> anyhow::Result<Option<Card>> {
+        match self.folder.find(recipient).await?.filter(&is_trusted) {
+            Some(card) => Ok(Some(card)),
+            None => self.directories.find(recipient, is_trusted).await,
+        }
+    }
+}

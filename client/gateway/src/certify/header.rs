@@ -1,0 +1,199 @@
+//! A mail's own header: what it says, and the mail without the lines that servers have put on it.
+
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
+
+use mail_parser::{Message, MessageParser};
+
+use crate::files::Content;
+
+/// The longest header that is read, in bytes. Postfix takes no line of more than 100 kB.
+const MAX_HEADER: u64 = 1 << 20;
+
+/// The fields that servers put on a mail as it passes them (RFC 5321 §4.4, and what Postfix, Dovecot and filters add), in lower case. They
+/// tell whom else a mail went to, and from where it was sent.
+const TRACE: &[&str] = &[
+    "received",
+    "return-path",
+    "delivered-to",
+    "x-original-to",
+    "x-envelope-to",
+    "envelope-to",
+    "delivery-date",
+    "authentication-results",
+    "received-spf",
+    "x-originating-ip",
+    "x-sasl-id",
+];
+
+/// A mail's header.
+pub(crate) struct Header {
+    /// Each field with its name, as it stands there, with its line ends.
+    fields: Vec<(String, Vec<u8>)>,
+    /// Where the content begins: with the empty line.
+    body: u64,
+}
+
+impl Header {
+    /// Reads the header of a mail from its start on; none if it is longer than any.
+    pub(crate) fn read(mail: &mut Content) -> io::Result<Option<Self>> {
+        mail.rewind()?;
+        let mut input = BufReader::new(mail.take(MAX_HEADER + 1));
+        let (mut fields, mut body) = (Vec::<(String, Vec<u8>)>::new(), 0);
+        loop {
+            let mut line = Vec::new();
+            let length = input.read_until(b'\n', &mut line)? as u64;
+            if body + length > MAX_HEADER {
+                return Ok(None);
+            }
+            if line.trim_ascii().is_empty() {
+                return Ok(Some(Self { fields, body }));
+            }
+            let goes_on = line.starts_with(b" ") || line.starts_with(b"\t");
+            match fields.last_mut().filter(|_| goes_on) {
+                Some((_, field)) => field.extend(line),
+                None => match name(&line) {
+                    Some(name) => fields.push((name, line)),
+                    // The content begins where no field does, as for all who read mails.
+                    None => return Ok(Some(Self { fields, body })),
+                },
+            }
+            body += length;
+        }
+    }
+
+    /// How many fields of this name there are.
+    pub(crate) fn count(&self, name: &str) -> usize {
+        self.fields.iter().filter(|(known, _)| known.eq_ignore_ascii_case(name)).count()
+    }
+
+    /// What the fields of this name say, each in one line. Encodings and comments are not looked at.
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = String> {
+        let fields = self.fields.iter().filter(move |(known, _)| known.eq_ignore_ascii_case(name));
+        let values = fields.filter_map(|(_, field)| field.splitn(2, |byte| *byte == b':').nth(1));
+        values.map(|value| one_line(&String::from_utf8_lossy(value)))
+    }
+
+    /// What the last field of this name says; empty if there is none.
+    pub(crate) fn last(&self, name: &str) -> String {
+        self.all(name).last().unwrap_or_default()
+    }
+
+    /// The fields, to be parsed by [`parse`].
+    pub(crate) fn bytes(&self) -> Vec<u8> {
+        let mut bytes: Vec<u8> = self.fields.iter().flat_map(|(_, field)| field).copied().collect();
+        bytes.extend(b"\r\n");
+        bytes
+    }
+
+    /// The trace lines alone.
+    pub(crate) fn trace(&self) -> impl Iterator<Item = &[u8]> {
+        self.fields.iter().filter(|(name, _)| is_trace(name)).map(|(_, field)| field.as_slice())
+    }
+
+    /// A copy of the mail without its trace lines, ready to be read from its start.
+    pub(crate) fn without_trace(&self, mail: &mut Content) -> io::Result<Content> {
+        let mut copy = Content::new();
+        for (_, field) in self.fields.iter().filter(|(name, _)| !is_trace(name)) {
+            copy.write_all(field)?;
+        }
+        self.copy_body(mail, &mut copy)?;
+        copy.rewind()?;
+        Ok(copy)
+    }
+
+    fn copy_body(&self, mail: &mut Content, copy: &mut Content) -> io::Result<()> {
+        mail.seek(SeekFrom::Start(self.body))?;
+        io::copy(mail, copy)?;
+        Ok(())
+    }
+
+    /// Whether there is nothing for a recipient of a mail without a subject: neither words, nor anything attached.
+    pub(crate) fn is_blank(&self, mail: &mut Content) -> io::Result<bool> {
+        /// Whatever is longer has something in it.
+        const LONGEST: u64 = 64 << 10;
+        if mail.size()?.saturating_sub(self.body) > LONGEST {
+            return Ok(false);
+        }
+        let mut whole = Vec::new();
+        mail.rewind()?;
+        mail.read_to_end(&mut whole)?;
+        let Some(parsed) = MessageParser::new().parse(&whole) else { return Ok(true) };
+        let has_words = (0..parsed.text_body_count())
+            .any(|part| parsed.body_text(part).is_some_and(|text| !is_empty(&text)));
+        let has_images =
+            parsed.html_bodies().any(|part| part.text_contents().is_some_and(|html| html.contains("<img")));
+        Ok(!has_words && !has_images && parsed.attachment_count() == 0)
+    }
+}
+
+/// The header that [`Header::bytes`] gave, parsed.
+pub(crate) fn parse(bytes: &[u8]) -> Option<Message<'_>> {
+    MessageParser::new().parse_headers(bytes)
+}
+
+/// Whether nobody sees anything of a text.
+pub(crate) fn is_empty(text: &str) -> bool {
+    text.chars().all(|char| char.is_whitespace() || char == '\u{feff}')
+}
+
+/// A text from a mail as one line, without what steers a terminal, and not too long.
+pub(crate) fn one_line(text: &str) -> String {
+    const LONGEST: usize = 500;
+    let words = text.split(|char: char| char.is_whitespace() || char.is_control());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    words.join(" ").chars().take(LONGEST).collect()
+}
+
+fn is_trace(name: &str) -> bool {
+    TRACE.contains(&name)
+}
+
+/// The name of the field that a line begins, in lower case (RFC 5322 §2.2 and §4.5).
+fn name(line: &[u8]) -> Option<String> {
+    let colon = line.iter().position(|byte| *byte == b':')?;
+    let name = line.get(..colon)?.trim_ascii_end();
+    let is_name = !name.is_empty() && name.iter().all(u8::is_ascii_graphic);
+    is_name.then(|| String::from_utf8_lossy(name).to_ascii_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn content(text: &str) -> Content {
+        text.as_bytes().to_vec().into()
+    }
+
+    #[test]
+    fn trace_lines_stay_out_of_the_copy() {
+        let mut mail = content(
+            "Return-Path: <anna@example.org>\r\nReceived: from laptop\r\n (192.0.2.7) by mx\r\nFrom: anna@example.org\r\n\
+             X-Original-To: lawyer@example.com\r\nSubject: a\r\n  b\r\n\r\nReceived: in the text\r\n",
+        );
+        let header = Header::read(&mut mail).unwrap().unwrap();
+        let mut copy = String::new();
+        header.without_trace(&mut mail).unwrap().read_to_string(&mut copy).unwrap();
+        assert_eq!(copy, "From: anna@example.org\r\nSubject: a\r\n  b\r\n\r\nReceived: in the text\r\n");
+        assert_eq!(header.last("received"), "from laptop (192.0.2.7) by mx");
+        assert_eq!((header.count("subject"), header.last("subject").as_str()), (1, "a b"));
+    }
+
+    #[test]
+    fn mails_without_anything_are_blank() {
+        let is_blank = |text: &str| {
+            let mut mail = content(text);
+            Header::read(&mut mail).unwrap().unwrap().is_blank(&mut mail).unwrap()
+        };
+        let html =
+            "From: a@example.org\r\nContent-Type: text/html\r\n\r\n<html><body><br>&nbsp;</body></html>\r\n";
+        assert!(is_blank("From: a@example.org\r\nSubject: \r\n\r\n \r\n\r\n"));
+        assert!(is_blank(html));
+        assert!(!is_blank(&html.replace("<br>", "<img src=cid:signature>")));
+    }
+
+    #[test]
+    fn an_endless_header_is_none() {
+        let mail = format!("X-Long: {}\r\n\r\n", "a".repeat(2 << 20));
+        assert!(Header::read(&mut content(&mail)).unwrap().is_none());
+    }
+}

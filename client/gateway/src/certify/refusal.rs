@@ -1,0 +1,117 @@
+//! Why a mail is not certified, in words for whoever sent it: they stand in the mail that comes back from Postfix.
+
+use std::io;
+
+use fairpost::{Address, address};
+
+use crate::customers::AuthorityRevoked;
+
+/// Why a mail is not certified. Nothing of it was kept.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// It says that it is from somebody else.
+    #[error(
+        "this mail says that it is from {}, and {login} has sent it. Certified mail is signed in the name of its sender: choose \
+         {login} as the sender in your mail program, and send it again",
+        somebody(.found)
+    )]
+    From {
+        /// Whom it names.
+        found: String,
+        /// Who has sent it.
+        login: Address,
+    },
+    /// It has no sender to whom it could come back, as automatic answers.
+    #[error("this mail has no sender, as automatic answers have none, and nobody could sign for it")]
+    NoSender,
+    /// No certificate can name the sender.
+    #[error("the sender: {0}")]
+    Sender(address::Error),
+    /// No certificate can name the recipient.
+    #[error("the recipient: {0}")]
+    Recipient(address::Error),
+    /// The sender's domain is none of this provider's.
+    #[error(
+        "{sender} can't send certified mail here: choose the address as sender for which you have an account here"
+    )]
+    NoCustomer {
+        /// Who has sent it.
+        sender: Address,
+    },
+    /// It is too large.
+    #[error(
+        "this mail has {}.{} MB, and certified mail has at most {} MB: send large attachments in several mails, or as a link",
+        .size / 1_000_000, .size / 100_000 % 10, .limit / 1_000_000
+    )]
+    TooLarge {
+        /// Its size in bytes.
+        size: u64,
+        /// The largest size in bytes.
+        limit: u64,
+    },
+    /// There is nothing in it.
+    #[error("this mail is empty, and its recipient would sign for nothing: was an attachment forgotten?")]
+    Empty,
+    /// Its header can't be read.
+    #[error("the header of this mail is too long or damaged: write the mail anew, and send that")]
+    Header,
+    /// It was sealed here, and has come back.
+    #[error(
+        "this mail was sealed here already, and has come back to be sealed again. For the provider: in Postfix's master.cf, the port \
+         that takes sealed mails must have an empty content_filter"
+    )]
+    Loop,
+    /// No valid identity can be had for its sender.
+    #[error(transparent)]
+    Revoked(AuthorityRevoked),
+    /// Something is missing just now. What it is stands in the log.
+    #[error("this mail can't be certified just now: try again later")]
+    Later(#[source] anyhow::Error),
+}
+
+/// A status in SMTP (RFC 5321 §4.2) with its enhanced code (RFC 3463).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// Three digits: 4xx for later, 5xx for never.
+    pub code: u16,
+    /// Such as `5.7.1`.
+    pub enhanced: &'static str,
+}
+
+impl Refusal {
+    /// Its status in SMTP.
+    pub const fn status(&self) -> Status {
+        let (code, enhanced) = match self {
+            Self::From { .. } | Self::NoSender | Self::NoCustomer { .. } | Self::Revoked(_) => (550, "5.7.1"),
+            Self::Sender(_) => (553, "5.1.7"),
+            Self::Recipient(_) => (553, "5.1.3"),
+            Self::TooLarge { .. } => (552, "5.3.4"),
+            Self::Empty | Self::Header => (554, "5.6.0"),
+            Self::Loop => (554, "5.4.6"),
+            Self::Later(_) => (451, "4.3.0"),
+        };
+        Status { code, enhanced }
+    }
+
+    /// Whether the same mail may be taken later.
+    pub const fn is_temporary(&self) -> bool {
+        matches!(self, Self::Later(_))
+    }
+}
+
+const fn somebody(found: &str) -> &str {
+    if found.is_empty() { "nobody" } else { found }
+}
+
+impl From<anyhow::Error> for Refusal {
+    fn from(error: anyhow::Error) -> Self {
+        error.downcast().map_or_else(Self::Later, Self::Revoked)
+    }
+}
+
+impl From<io::Error> for Refusal {
+    fn from(error: io::Error) -> Self {
+        Self::Later(error.into())
+    }
+}

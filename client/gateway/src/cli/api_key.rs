@@ -1,0 +1,133 @@
+//! `fairpost-gateway api-key`: who may use the HTTP interface.
+
+use clap::{Args, Subcommand};
+use fairpost_gateway::api::keys;
+use fairpost_gateway::model::Key;
+use fairpost_gateway::store::Database;
+use serde::Serialize;
+
+use super::show::{Form, print};
+use super::{Configured, Exit, block_on};
+
+/// The version of the JSON form.
+const VERSION: u32 = 1;
+
+/// Keys with which customers' programs send mails over HTTP.
+#[derive(Debug, Subcommand)]
+pub(super) enum Verb {
+    New(New),
+    List(List),
+    Remove(Remove),
+}
+
+impl Verb {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        match self {
+            Self::New(verb) => verb.run(),
+            Self::List(verb) => verb.run(),
+            Self::Remove(verb) => verb.run(),
+        }
+    }
+}
+
+/// Make a key, and print it: it is shown this once.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway api-key new --name billing anna@example.org")]
+pub(super) struct New {
+    #[command(flatten)]
+    config: Configured,
+    /// What it is for, to tell keys apart.
+    #[arg(long, value_name = "TEXT")]
+    name: String,
+    /// In whose name it sends: a customer's address, or a whole domain.
+    #[arg(value_name = "ADDRESS")]
+    owner: String,
+}
+
+impl New {
+    fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        let (_, secret) = block_on(async {
+            keys::add(&Database::open(&config.database()).await?, &config, &self.owner, &self.name).await
+        })?;
+        print(&format!("{secret}\n"))?;
+        Ok(Exit::Done)
+    }
+}
+
+/// List the keys, without their secrets.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway api-key list")]
+pub(super) struct List {
+    #[command(flatten)]
+    config: Configured,
+    #[command(flatten)]
+    form: Form,
+}
+
+#[derive(Debug, Serialize)]
+struct Report {
+    version: u32,
+    keys: Vec<Shown>,
+}
+
+#[derive(Debug, Serialize)]
+struct Shown {
+    id: String,
+    owner: String,
+    name: String,
+    created: String,
+    used: Option<String>,
+}
+
+impl From<Key> for Shown {
+    fn from(key: Key) -> Self {
+        Self {
+            owner: key.owner.to_string(),
+            created: key.created.to_string(),
+            used: key.used.map(|time| time.to_string()),
+            id: key.id,
+            name: key.name,
+        }
+    }
+}
+
+impl List {
+    fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        let keys = block_on(async {
+            let Some(database) = Database::inspect(&config.database()).await? else { return Ok(Vec::new()) };
+            Ok(database.api_keys().await?)
+        })?;
+        let report = Report { version: VERSION, keys: keys.into_iter().map(Shown::from).collect() };
+        self.form.print(&report, |report| {
+            let line = |key: &Shown| {
+                let Shown { id, owner, name, used, .. } = key;
+                format!("{id}  {owner}  {name:?}  used {}\n", used.as_deref().unwrap_or("never"))
+            };
+            report.keys.iter().map(line).collect()
+        })?;
+        Ok(Exit::Done)
+    }
+}
+
+/// Take a key back: from now on it is refused.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway api-key remove key_3f6b0c7e91d2")]
+pub(super) struct Remove {
+    #[command(flatten)]
+    config: Configured,
+    /// Its id in the list.
+    id: String,
+}
+
+impl Remove {
+    fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        let is_removed = block_on(async {
+            Ok(Database::open(&config.database()).await?.remove_api_key(&self.id).await?)
+        })?;
+        anyhow::ensure!(is_removed, "there is no key {:?}: `fairpost-gateway api-key list` has all", self.id);
+        Ok(Exit::Done)
+    }
+}

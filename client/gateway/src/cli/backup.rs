@@ -1,0 +1,80 @@
+//! `fairpost-gateway backup` and `restore`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use fairpost_gateway::backup::{self, Copied};
+use serde::Serialize;
+
+use super::show::Form;
+use super::{Configured, Exit, block_on};
+
+/// The version of the JSON form.
+const VERSION: u32 = 1;
+
+/// Copy database and files into a new directory, consistently, while the gateway runs.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway backup --out /var/lib/gateway-backups/monday\n\n\
+    The backup holds no key: keep gateway.key, the CAs and the configuration apart from it. Exits with 2 if a file \
+    that the database names is missing.")]
+pub(super) struct Backup {
+    #[command(flatten)]
+    config: Configured,
+    /// The directory for the backup; it must be empty, or not exist.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    #[command(flatten)]
+    form: Form,
+}
+
+impl Backup {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        show(self.form, "saved", block_on(Box::pin(backup::save(&config, &self.out)))?)
+    }
+}
+
+/// Fill an empty database and its files from a backup.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway restore /var/lib/gateway-backups/monday\n\n\
+    Run it as the gateway's user, with all gateways stopped. The backup of one kind of database or file store can be \
+    restored into another. Exits with 2 if the backup lacks a file.")]
+pub(super) struct Restore {
+    #[command(flatten)]
+    config: Configured,
+    /// The directory that `backup` wrote.
+    #[arg(value_name = "DIR")]
+    backup: PathBuf,
+    #[command(flatten)]
+    form: Form,
+}
+
+impl Restore {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        show(self.form, "restored", block_on(Box::pin(backup::restore(&config, &self.backup)))?)
+    }
+}
+
+#[derive(Serialize)]
+struct Report {
+    version: u32,
+    #[serde(flatten)]
+    copied: Copied,
+}
+
+fn show(form: Form, verb: &str, copied: Copied) -> anyhow::Result<Exit> {
+    let report = Report { version: VERSION, copied };
+    form.print(&report, |Report { copied, .. }| {
+        let mut text = format!("{verb} {} mails and {} files\n", copied.mails, copied.files);
+        if copied.unencrypted_mails > 0 {
+            let number = copied.unencrypted_mails;
+            text.push_str(&format!(
+                "{number} mails of an earlier version are not encrypted in this backup\n"
+            ));
+        }
+        text.extend(copied.missing_files.iter().map(|name| format!("missing: {name}\n")));
+        text
+    })?;
+    Ok(if report.copied.missing_files.is_empty() { Exit::Done } else { Exit::Degraded })
+}

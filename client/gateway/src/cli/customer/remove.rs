@@ -1,0 +1,125 @@
+//! `fairpost-gateway customer remove`.
+
+use anyhow::ensure;
+use clap::Args;
+use fairpost::{Address, address};
+use fairpost_gateway::store::erasure::PersonalData;
+use fairpost_gateway::{Config, Gateway};
+use serde::Serialize;
+
+use super::VERSION;
+use crate::cli::show::Form;
+use crate::cli::{Configured, Exit, block_on};
+
+/// Erase a customer's identities, mails, certificates, API keys and webhooks, and say what is kept elsewhere.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway customer remove --dry-run anna@example.org\n\n\
+    This can't be undone, and the links to the customer's mails stop working for their recipients too. Close the \
+    account in Postfix first: a new mail from this address creates a new identity.")]
+pub(in crate::cli) struct Remove {
+    #[command(flatten)]
+    config: Configured,
+    /// The customer, in any letter case.
+    address: String,
+    /// Only show what would be erased.
+    #[arg(long)]
+    dry_run: bool,
+    /// Erase mails that have no verdict yet, too. Their sender gets no certificate.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    form: Form,
+}
+
+#[derive(Serialize)]
+struct Report {
+    version: u32,
+    address: String,
+    erased: bool,
+    #[serde(flatten)]
+    data: PersonalData,
+    /// Until when the erased identity is certified.
+    certified_until: Option<String>,
+    clusters: Vec<Retention>,
+}
+
+#[derive(Serialize)]
+struct Retention {
+    cluster: String,
+    retention_days: u64,
+}
+
+impl Remove {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let (config, address) = (self.config.read()?, address::read(&self.address)?);
+        let report = block_on(Box::pin(self.erase(config.clone(), &address)))?;
+        self.form.print(&report, |report| text(report, config.keep_days))?;
+        Ok(Exit::Done)
+    }
+
+    async fn erase(&self, config: Config, address: &Address) -> anyhow::Result<Report> {
+        let gateway = Gateway::open(config).await?;
+        let data = gateway.store.personal_data(address).await?;
+        ensure!(
+            data != PersonalData::default(),
+            "the gateway has nothing about {address}: `fairpost-gateway customer list` shows its customers"
+        );
+        ensure!(
+            self.dry_run || self.force || data.open_mails == 0,
+            "{} mails from {address} have no verdict yet: wait for their deadline or withdraw them, or use --force",
+            data.open_mails
+        );
+        // An identity that no key opens must be erasable too.
+        let identity = gateway.customers.stored(address).await.ok().flatten();
+        let certified_until =
+            identity.and_then(|identity| Some(identity.chain().ok()?.not_after().to_string()));
+        if !self.dry_run {
+            gateway.store.erase(address).await?;
+        }
+        let clusters = gateway.clusters.iter().map(|cluster| Retention {
+            cluster: cluster.name.clone(),
+            retention_days: cluster.trust().view().parameters().retention.millis().div_ceil(86_400_000),
+        });
+        let (address, erased, clusters) = (address.to_string(), !self.dry_run, clusters.collect());
+        Ok(Report { version: VERSION, address, erased, data, certified_until, clusters })
+    }
+}
+
+fn text(report: &Report, keep_days: u32) -> String {
+    let (data, verb) = (&report.data, if report.erased { "Erased" } else { "Would erase" });
+    let mut text = format!("{verb} for {}:\n", report.address);
+    for (number, what) in [
+        (data.identities, "identities".to_owned()),
+        (
+            data.sent_mails,
+            format!("sent mails, with proofs and certificates ({} without a verdict)", data.open_mails),
+        ),
+        (data.received_mails, "links to received mails".to_owned()),
+        (data.api_keys, "API keys".to_owned()),
+        (data.webhooks, "webhooks".to_owned()),
+    ] {
+        text.push_str(&format!("{number:>8}  {what}\n"));
+    }
+    text.push_str("\nStill kept:\n");
+    if data.mails_of_others > 0 {
+        text.push_str(&format!(
+            "- {} mails from other customers to this address: their evidence, until {keep_days} days after each \
+             deadline.\n",
+            data.mails_of_others
+        ));
+    }
+    for Retention { cluster, retention_days } in &report.clusters {
+        text.push_str(&format!(
+            "- The cluster {cluster:?} keeps the evidence of each decided mail for {retention_days} days: both \
+             addresses, their certificates and the times, and no content. After that it keeps hashes and verdicts, \
+             and revoked certificates.\n"
+        ));
+    }
+    text.push_str("- Earlier backups and logs, and what senders and recipients got by mail.\n");
+    if let Some(until) = &report.certified_until {
+        text.push_str(&format!(
+            "- An exported copy of the identity works until {until}, unless it is revoked.\n"
+        ));
+    }
+    text
+}

@@ -1,0 +1,181 @@
+//! Arguments, exit codes, and what all verbs have in common.
+
+mod api_key;
+mod backup;
+mod check;
+mod customer;
+mod demo;
+mod key;
+mod run;
+mod shell;
+mod show;
+mod status;
+
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use fairpost::arguments::refuse_dash;
+use fairpost_gateway::{Config, config};
+
+/// The codes, for `--help`.
+const EXITS: &str =
+    "Exit codes: 0 done, or nothing is wrong; 1 error; 2 something is to be mended; 64 wrong usage.";
+
+/// Certified mail from any mail program: takes mails from Postfix, seals them, and tells their senders what became of them.
+#[derive(Debug, Parser)]
+#[command(
+    name = "fairpost-gateway",
+    version,
+    after_help = format!("Start here:\n  fairpost-gateway demo\n\n{EXITS}")
+)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Run(run::Run),
+    Check(check::Check),
+    Demo(demo::Demo),
+    Status(status::Status),
+    Backup(backup::Backup),
+    Restore(backup::Restore),
+    #[command(subcommand)]
+    Customer(customer::Verb),
+    #[command(subcommand)]
+    ApiKey(api_key::Verb),
+    #[command(subcommand)]
+    Key(key::Verb),
+    Completions(shell::Completions),
+    Man(shell::Man),
+}
+
+/// How the command ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Exit {
+    /// Done; nothing is wrong.
+    Done = 0,
+    /// Not done; standard error says why.
+    Error = 1,
+    /// Something is to be mended.
+    Degraded = 2,
+    /// The command was not understood (`EX_USAGE` of sysexits.h).
+    Usage = 64,
+}
+
+/// The configuration that a verb works with.
+#[derive(Debug, Args)]
+struct Configured {
+    /// The configuration file; its relative paths are relative to its folder.
+    #[arg(
+        long,
+        env = "FAIRPOST_GATEWAY_CONFIG",
+        value_name = "FILE",
+        default_value = "/etc/fairpost-gateway/gateway.toml"
+    )]
+    config: PathBuf,
+}
+
+impl Configured {
+    fn read(&self) -> Result<Config, config::Error> {
+        Config::read(&self.config)
+    }
+}
+
+pub(crate) fn main() -> ExitCode {
+    let parsed = refuse_dash(Arguments::command()).try_get_matches();
+    let arguments = match parsed.and_then(|parsed| Arguments::from_arg_matches(&parsed)) {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            // Asking for help is no error.
+            let exit = if error.use_stderr() { Exit::Usage } else { Exit::Done };
+            // If nobody reads the message, there is nobody to tell.
+            let _ = error.print();
+            return (exit as u8).into();
+        }
+    };
+    let exit = match arguments.command {
+        Command::Run(verb) => verb.run(),
+        Command::Check(verb) => verb.run(),
+        Command::Demo(verb) => verb.run(),
+        Command::Status(verb) => verb.run(),
+        Command::Backup(verb) => verb.run(),
+        Command::Restore(verb) => verb.run(),
+        Command::Customer(verb) => verb.run(),
+        Command::ApiKey(verb) => verb.run(),
+        Command::Key(verb) => verb.run(),
+        Command::Completions(verb) => verb.run(),
+        Command::Man(verb) => verb.run(),
+    };
+    let exit = exit.unwrap_or_else(|error| {
+        // `eprintln!` would panic where nobody reads it.
+        let _ = writeln!(std::io::stderr(), "fairpost-gateway: {}", text(&error));
+        Exit::Error
+    });
+    (exit as u8).into()
+}
+
+/// An error and its causes, each said once: many repeat their cause in their own words.
+fn text(error: &anyhow::Error) -> String {
+    let mut text = String::new();
+    for cause in error.chain().map(ToString::to_string).filter(|cause| !cause.is_empty()) {
+        if text.is_empty() {
+            text = cause;
+        } else if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
+/// Writes a file that is not there yet, and that only its owner may read.
+fn create_secret(path: &Path, text: &[u8]) -> anyhow::Result<()> {
+    let write = || {
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        file.write_all(text)?;
+        file.sync_all()
+    };
+    write().with_context(|| path.display().to_string())
+}
+
+/// Runs what waits for others.
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let done = runtime.block_on(work);
+    // A name may still be looked up: that can't be broken off, and nobody waits for it.
+    runtime.shutdown_background();
+    done
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn each_cause_is_said_once() {
+        let error =
+            anyhow::anyhow!("no such file").context("gateway.toml: no such file").context("configuration");
+        assert_eq!(text(&error), "configuration: gateway.toml: no such file");
+    }
+
+    #[test]
+    fn every_verb_has_an_example() {
+        fn check(command: &clap::Command) {
+            if command.get_subcommands().next().is_none() {
+                let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+                assert!(help.starts_with("Example:\n  fairpost-gateway "), "{}", command.get_name());
+            }
+            command.get_subcommands().for_each(check);
+        }
+        Arguments::command().debug_assert();
+        check(&Arguments::command());
+    }
+}

@@ -1,0 +1,91 @@
+//! `fairpost-gateway run`.
+
+use std::io;
+
+use clap::{Args, ValueEnum};
+use fairpost::interrupt;
+use fairpost_gateway::run;
+use sd_notify::NotifyState;
+use tracing::warn;
+use tracing_subscriber::EnvFilter;
+
+use super::{Configured, Exit, block_on, text};
+
+/// Run until SIGTERM or SIGINT.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway run --config gateway.toml")]
+pub(super) struct Run {
+    #[command(flatten)]
+    config: Configured,
+    #[command(flatten)]
+    log: Log,
+}
+
+/// What is logged on standard error.
+#[derive(Debug, Args)]
+struct Log {
+    /// What to log: a level, or levels by part.
+    #[arg(long, env = "FAIRPOST_GATEWAY_LOG", default_value = "info", value_name = "FILTER")]
+    log: String,
+    /// How to log: for people or for programs.
+    #[arg(long, env = "FAIRPOST_GATEWAY_LOG_FORMAT", value_enum, default_value_t = Format::Text)]
+    log_format: Format,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    /// Lines of text.
+    Text,
+    /// One JSON object a line.
+    Json,
+}
+
+impl Run {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        self.log.start()?;
+        let ran = self.config.read().map_err(anyhow::Error::from).and_then(|config| {
+            block_on(async {
+                let ran = run::run(
+                    config,
+                    || tell(&[NotifyState::Ready, NotifyState::Status("ready")]),
+                    told_to_stop(),
+                );
+                Box::pin(ran).await
+            })
+        });
+        if let Err(error) = &ran {
+            let said = format!("failed: {}", text(error)).replace(char::is_control, " ");
+            tell(&[NotifyState::Status(&said)]);
+        }
+        ran.map(|()| Exit::Done)
+    }
+}
+
+impl Log {
+    fn start(&self) -> anyhow::Result<()> {
+        let filter = EnvFilter::try_new(&self.log)?;
+        // Whoever reads the log may go away: that must not panic who logs.
+        let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(false);
+        let log = log.log_internal_errors(false);
+        match self.log_format {
+            Format::Text => log.init(),
+            Format::Json => log.json().init(),
+        }
+        Ok(())
+    }
+}
+
+async fn told_to_stop() {
+    if let Err(error) = interrupt::wait().await {
+        warn!(%error, "signals can't be heard");
+        return std::future::pending().await;
+    }
+    tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+}
+
+/// Tells systemd, if it has started this process.
+fn tell(state: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(state) {
+        warn!(%error, "the service manager can't be told anything");
+    }
+}

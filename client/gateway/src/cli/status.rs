@@ -1,0 +1,150 @@
+//! `fairpost-gateway status`.
+
+use clap::Args;
+use fairpost::address;
+use fairpost_gateway::model::{self, Mail};
+use fairpost_gateway::store::Database;
+use serde::Serialize;
+
+use super::show::Form;
+use super::{Configured, Exit, block_on};
+
+/// The version of the JSON form.
+const VERSION: u32 = 1;
+
+/// Show how many mails are where, what is left to do, and the newest mails.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  fairpost-gateway status --config gateway.toml --sender anna@example.org\n\n\
+                        Exits with 2 if tasks are overdue: then no gateway does them."
+)]
+pub(super) struct Status {
+    #[command(flatten)]
+    config: Configured,
+    /// Only this customer's mails.
+    #[arg(long, value_name = "ADDRESS")]
+    sender: Option<String>,
+    /// How many mails to show.
+    #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=10_000))]
+    mails: u32,
+    #[command(flatten)]
+    form: Form,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    version: u32,
+    stages: Vec<Stage>,
+    tasks: u64,
+    tasks_overdue: u64,
+    tasks_failing: u64,
+    unencrypted_mails: u64,
+    clusters: Vec<Cluster>,
+    mails: Vec<Shown>,
+}
+
+#[derive(Debug, Serialize)]
+struct Stage {
+    stage: &'static str,
+    mails: u64,
+}
+
+/// A cluster that is yet to decide about mails.
+#[derive(Debug, Serialize)]
+struct Cluster {
+    cluster: String,
+    open_mails: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Shown {
+    id: String,
+    exchange: String,
+    cluster: String,
+    from: String,
+    to: String,
+    created: String,
+    expires: String,
+    stage: &'static str,
+    decided: Option<String>,
+    detail: Option<String>,
+}
+
+impl Status {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        let sender = self.sender.as_deref().map(address::read).transpose()?;
+        let report = block_on(async {
+            let Some(database) = Database::inspect(&config.database()).await? else {
+                let stages = model::Stage::ALL.map(|stage| Stage { stage: stage.name(), mails: 0 }).into();
+                return Ok(Report { version: VERSION, stages, ..Report::default() });
+            };
+            let stages = database.stages().await?.into_iter();
+            let backlog = database.backlog(fairpost::now()).await?;
+            let clusters = database.open_mails_by_cluster().await?.into_iter();
+            let mails = database.newest_mails(sender.as_ref(), self.mails).await?;
+            Ok(Report {
+                version: VERSION,
+                stages: stages.map(|(stage, mails)| Stage { stage: stage.name(), mails }).collect(),
+                tasks: backlog.all,
+                tasks_overdue: backlog.overdue,
+                tasks_failing: backlog.failing,
+                unencrypted_mails: database.unencrypted_mails().await?,
+                clusters: clusters.map(|(cluster, open_mails)| Cluster { cluster, open_mails }).collect(),
+                mails: mails.into_iter().map(Shown::from).collect(),
+            })
+        })?;
+        self.form.print(&report, text)?;
+        Ok(if report.tasks_overdue > 0 { Exit::Degraded } else { Exit::Done })
+    }
+}
+
+impl From<Mail> for Shown {
+    fn from(mail: Mail) -> Self {
+        Self {
+            from: mail.sender.to_string(),
+            to: mail.recipient.to_string(),
+            created: mail.created.to_string(),
+            expires: mail.expires.to_string(),
+            stage: mail.stage.name(),
+            decided: mail.decided.map(|time| time.to_string()),
+            detail: Some(mail.detail).filter(|detail| !detail.is_empty()),
+            id: mail.id,
+            exchange: mail.exchange,
+            cluster: mail.cluster,
+        }
+    }
+}
+
+fn text(report: &Report) -> String {
+    let stages = report.stages.iter().map(|Stage { stage, mails }| format!("{stage:<14} {mails:>9}\n"));
+    let mut text: String = stages.collect();
+    text.push_str(&format!("\n{} tasks are left, {} of them overdue\n", report.tasks, report.tasks_overdue));
+    if report.tasks_failing > 0 {
+        text.push_str(&format!(
+            "{} tasks have failed and are being retried: the log says why\n",
+            report.tasks_failing
+        ));
+    }
+    if report.unencrypted_mails > 0 {
+        text.push_str(&format!(
+            "{} mails of an earlier version are not encrypted yet\n",
+            report.unencrypted_mails
+        ));
+    }
+    for Cluster { cluster, open_mails } in &report.clusters {
+        text.push_str(&format!("{open_mails} mails are open at cluster {cluster}\n"));
+    }
+    for mail in &report.mails {
+        let Shown { created, from, to, stage, .. } = mail;
+        text.push_str(&format!("\n{created}  {stage:<14} {from} -> {to}"));
+        if let Some(detail) = &mail.detail {
+            // What another mail server said must not steer a terminal.
+            text.push_str(&format!("\n    {}", detail.replace(char::is_control, " ")));
+        }
+    }
+    if !report.mails.is_empty() {
+        text.push('\n');
+    }
+    text
+}

@@ -1,0 +1,306 @@
+//! The gateway's configuration: one TOML file.
+//!
+//! Relative paths are relative to the file's own folder. An unknown key is an error, so that a typo can't pass for a default. A value
+//! is taken from the environment (`FAIRPOST_GATEWAY_…`, a double underscore between table and key) before the file.
+
+mod tables;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use fairpost::armor;
+use fairpost_api::platform;
+use figment::Figment;
+use figment::providers::{Env, Format as _, Toml};
+use serde::{Deserialize, Serialize};
+
+use crate::i18n::Language;
+use crate::model::domain;
+pub use tables::{Api, Cards, Cluster, Directory, MAX_BYTES, Pickup, Receipts, Relay, Submission};
+
+/// What the names of environment variables for the configuration begin with.
+pub const ENVIRONMENT: &str = "FAIRPOST_GATEWAY_";
+/// Variables with that prefix that stand for flags.
+const FLAGS: &[&str] = &["config", "log", "log_format"];
+/// The largest file that is read at all.
+const MAX_FILE_BYTES: u64 = 64 * 1024;
+
+/// Why a configuration is not taken.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The file can't be read.
+    #[error("the configuration {path} can't be read: {source}")]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// What the system says.
+        source: std::io::Error,
+    },
+    /// A key or value is wrong.
+    #[error("the configuration {path}: {source}")]
+    Invalid {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        source: Box<figment::Error>,
+    },
+    /// Values do not go together.
+    #[error("the configuration {path}: {problem}")]
+    Conflict {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong, and what to do.
+        problem: String,
+    },
+}
+
+/// The configuration. A part whose table is missing does not run, so that parts can run on different machines.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    /// The gateway's own mail domain: receipts come from it, and bounces go to it.
+    pub domain: String,
+    /// The domains whose people send through this gateway. It makes identities for them, and for nobody else.
+    pub customers: Vec<String>,
+    /// The language of mails and pages where the reader has named none: `en`, `de` or `it`.
+    #[serde(default = "default_language")]
+    pub language: String,
+    /// The folder for the database and the sealed mails, where they are not elsewhere.
+    #[serde(default = "default_data")]
+    pub data: PathBuf,
+    /// `postgres://…`; none: SQLite in `data`. Gateways that share a database share the work.
+    pub database: Option<String>,
+    /// `s3://BUCKET?endpoint=URL&region=REGION`; none: a folder in `data`.
+    pub files: Option<String>,
+    /// How many days after their deadline mails are removed, with their certificates. Both sides have had them by mail.
+    #[serde(default = "default_keep_days")]
+    pub keep_days: u32,
+    /// The age identity (`age-keygen`) that opens the secrets in the database; mode 0600.
+    #[serde(default = "default_keys")]
+    pub keys: PathBuf,
+    /// Further age recipients (`age1…`) for whom secrets are encrypted, so that the provider can recover them without `keys`.
+    #[serde(default)]
+    pub recovery: Vec<String>,
+    /// The folder with `ca.crt` and `ca.key` of the authority that certifies customers.
+    #[serde(default = "default_authority")]
+    pub authority: PathBuf,
+    /// The clusters that decide; new mails go to them by weight.
+    pub clusters: Vec<Cluster>,
+    /// Takes mails from Postfix.
+    pub submission: Option<Submission>,
+    /// Hands mails to Postfix.
+    #[serde(default)]
+    pub relay: Relay,
+    /// Tells senders what became of their mails.
+    #[serde(default)]
+    pub receipts: Receipts,
+    /// The recipient's pages.
+    pub pickup: Option<Pickup>,
+    /// Cards for other providers.
+    pub directory: Option<Directory>,
+    /// Where recipients' cards are looked for.
+    #[serde(default)]
+    pub cards: Cards,
+    /// HTTP for programs.
+    pub api: Option<Api>,
+    /// Where metrics and `/healthz` are served over plain HTTP: a loopback address.
+    pub metrics_listen: Option<SocketAddr>,
+}
+
+fn default_language() -> String {
+    "en".to_owned()
+}
+
+fn default_data() -> PathBuf {
+    "data".into()
+}
+
+const fn default_keep_days() -> u32 {
+    90
+}
+
+fn default_keys() -> PathBuf {
+    "gateway.key".into()
+}
+
+fn default_authority() -> PathBuf {
+    "ca".into()
+}
+
+impl Config {
+    /// Reads the file at `path`, and what the environment says instead.
+    ///
+    /// # Errors
+    ///
+    /// Any [`Error`]; each names the file and what is wrong.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        let io = |source| Error::Io { path: path.to_owned(), source };
+        let size = std::fs::metadata(path).map_err(io)?.len();
+        if size > MAX_FILE_BYTES {
+            let problem = format!("it has {size} bytes, at most {MAX_FILE_BYTES} are read");
+            return Err(Error::Conflict { path: path.to_owned(), problem });
+        }
+        let text = armor::text(&std::fs::read(path).map_err(io)?);
+        let ignored = platform::service_links(ENVIRONMENT).join(", ");
+        if !ignored.is_empty() {
+            tracing::warn!(ignored, "variables that Kubernetes sets for a Service are no configuration");
+        }
+        let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
+        let environment = environment.filter(|key| !platform::is_service_link(key.as_str())).split("__");
+        let config = Figment::new().merge(Toml::string(&text)).merge(environment).extract();
+        let mut config: Self =
+            config.map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;
+        config.resolve(path.parent().unwrap_or(Path::new(".")));
+        match config.conflict() {
+            Some(problem) => Err(Error::Conflict { path: path.to_owned(), problem }),
+            None => Ok(config),
+        }
+    }
+
+    /// The database's address.
+    pub fn database(&self) -> String {
+        let own = || format!("sqlite://{}?mode=rwc", self.data.join("gateway.db").display());
+        self.database.clone().unwrap_or_else(own)
+    }
+
+    /// Where sealed mails and proofs lie.
+    pub fn files(&self) -> String {
+        self.files.clone().unwrap_or_else(|| self.data.join("files").display().to_string())
+    }
+
+    /// Whether people of this address's domain are customers.
+    pub fn is_customer(&self, address: &fairpost::Address) -> bool {
+        let domain = domain(address);
+        self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(domain))
+    }
+
+    /// The language of this code, else the configured one.
+    pub fn language_or_default(&self, code: &str) -> Language {
+        Language::from_code(code).or_else(|| Language::from_code(&self.language)).unwrap_or_default()
+    }
+
+    /// Whether Postfix has a port for the gateway that signs nothing. It is optional without incoming mail.
+    pub fn has_unsigned_relay(&self) -> bool {
+        self.submission.as_ref().is_some_and(|submission| submission.inbound_listen.is_some())
+            || self.relay.inbound_address != Relay::default().inbound_address
+    }
+
+    fn resolve(&mut self, folder: &Path) {
+        for path in [&mut self.data, &mut self.keys, &mut self.authority, &mut self.cards.folder] {
+            *path = folder.join(&path);
+        }
+        for cluster in &mut self.clusters {
+            cluster.trust = folder.join(&cluster.trust);
+        }
+        if let Some(mailboxes) = self.directory.as_mut().and_then(|directory| directory.mailboxes.as_mut()) {
+            *mailboxes = folder.join(&mailboxes);
+        }
+        if let Some(pickup) = &mut self.pickup {
+            pickup.authority = folder.join(&pickup.authority);
+        }
+    }
+
+    fn conflict(&self) -> Option<String> {
+        if self.clusters.iter().all(|cluster| cluster.weight == 0) {
+            return Some("no cluster has a weight above 0: name one in [[clusters]]".to_owned());
+        }
+        if self.customers.is_empty() {
+            return Some("customers is empty: name the domains whose people may send".to_owned());
+        }
+        let public = self.metrics_listen.filter(|address| !address.ip().is_loopback());
+        public.map(|address| format!("metrics_listen is {address}: only a loopback address is allowed"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use fairpost::Address;
+
+    use super::*;
+
+    const LEAST: &str = "domain = 'certified.example.org'\ncustomers = ['Example.org']\nclusters = [{ name = 'one', trust = 'one.trust' }]\n";
+
+    fn read(text: &[u8]) -> Result<Config, String> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("gateway.toml");
+        std::fs::write(&path, text).unwrap();
+        let config = Config::read(&path).map_err(|error| error.to_string());
+        // All paths lie below the file's own folder, which each test has anew.
+        config.map(|mut config| {
+            let own = |path: &Path| path.strip_prefix(folder.path()).map_or(path.to_owned(), Path::to_owned);
+            for path in [&mut config.data, &mut config.keys, &mut config.authority, &mut config.cards.folder]
+            {
+                *path = own(path);
+            }
+            config
+        })
+    }
+
+    #[test]
+    fn a_few_lines_are_enough() {
+        let config = read(LEAST.as_bytes()).unwrap();
+        let paths = [&config.data, &config.keys, &config.authority, &config.cards.folder];
+        assert_eq!(paths, ["data", "gateway.key", "ca", "cards"].map(Path::new));
+        assert_eq!(config.database(), "sqlite://data/gateway.db?mode=rwc");
+        assert_eq!((config.files().as_str(), config.clusters[0].weight), ("data/files", 1));
+        assert!(config.submission.is_none() && config.pickup.is_none() && config.api.is_none());
+        let is_customer = |address| config.is_customer(&Address::parse(address).unwrap());
+        assert!(is_customer("anna@example.org"));
+        assert!(!is_customer("anna@mail.example.org") && !is_customer("anna@example.org.example.net"));
+        let elsewhere = read(format!("data = '/var/lib/x'\n{LEAST}").as_bytes()).unwrap();
+        assert_eq!(elsewhere.data, Path::new("/var/lib/x"));
+    }
+
+    #[test]
+    fn a_file_from_any_editor_is_read() {
+        let lines = LEAST.replace('\n', "\r\n");
+        let wide: Vec<u8> = format!("\u{feff}{lines}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [lines.as_bytes(), format!("\u{feff}{lines}").as_bytes(), &wide] {
+            assert_eq!(read(saved).unwrap().domain, "certified.example.org");
+        }
+    }
+
+    #[test]
+    fn what_is_wrong_is_named() {
+        for (line, words) in [
+            ("custommers = []", "custommers"),
+            ("[pickup]\nlisten = '127.0.0.1:1'", "url"),
+            ("[api]\nlisten = 'here'", "api"),
+            ("metrics_listen = '0.0.0.0:9000'", "metrics_listen is 0.0.0.0:9000"),
+        ] {
+            let error = read(format!("{LEAST}{line}").as_bytes()).unwrap_err();
+            assert!(error.contains(words) && error.contains("gateway.toml"), "{error}");
+        }
+        for (text, words) in [
+            (LEAST.replace("'Example.org'", ""), "customers is empty"),
+            (LEAST.replace(" }]", ", weight = 0 }]"), "no cluster has a weight above 0"),
+            (format!("{LEAST}# {}", "x".repeat(100_000)), "at most 65536 are read"),
+        ] {
+            let error = read(text.as_bytes()).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+        let missing = Config::read(Path::new("nowhere/gateway.toml")).unwrap_err().to_string();
+        assert!(missing.contains("nowhere/gateway.toml can't be read"), "{missing}");
+    }
+
+    /// Starts itself again with variables set: they are the whole process's.
+    #[test]
+    fn the_environment_comes_before_the_file() {
+        if std::env::var_os("FAIRPOST_GATEWAY_DOMAIN").is_some() {
+            let config = read(LEAST.as_bytes()).unwrap();
+            assert_eq!((config.domain.as_str(), config.relay.timeout_seconds), ("other.example.org", 7));
+            return;
+        }
+        let again = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "config::tests::the_environment_comes_before_the_file"])
+            .env("FAIRPOST_GATEWAY_DOMAIN", "other.example.org")
+            .env("FAIRPOST_GATEWAY_RELAY__TIMEOUT_SECONDS", "7")
+            .env("FAIRPOST_GATEWAY_LOG", "debug")
+            .output()
+            .unwrap();
+        let said = String::from_utf8_lossy(&again.stdout);
+        assert!(again.status.success() && said.contains("1 passed"), "{said}");
+    }
+}

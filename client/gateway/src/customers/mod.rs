@@ -1,0 +1,275 @@
+//! The identities of the provider's customers: created when they are first needed, renewed, and replaced.
+//!
+//! # Guarantees
+//!
+//! - An address has one identity, in whatever letter case and however many gateways ask for it at once (tests
+//!   `many_who_ask_at_once_get_one_identity`, `other_capitals_are_the_same_customer`).
+//! - Its certificate outlasts the deadline of any mail that is sealed now, as long as the CA's own does. A renewal
+//!   keeps the keys (test `a_certificate_is_renewed_before_it_is_short`).
+//! - An identity that a cluster has revoked gets new keys, and is never renewed. The old keys are kept for the mails
+//!   that were sealed with them (test `a_replaced_identity_serves_its_old_mails`).
+
+mod registrar;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use fairpost::{Address, Identity, Timestamp};
+use fairpost_proto::ids::KeyId;
+use futures::future::join_all;
+use tokio::task::spawn_blocking;
+
+use crate::clusters::Clusters;
+use crate::config::Config;
+use crate::recent::Recent;
+use crate::store::Store;
+use crate::store::customers::Customer;
+use crate::vault::Vault;
+use registrar::Registrar;
+
+/// How many identities are cached at least: a few kilobytes each.
+const CACHED: usize = 1000;
+/// How long the clusters' word counts that a certificate is not revoked: enough for the mails of a batch to share it.
+const REVOCATION_TTL: Duration = Duration::from_millis(200);
+/// So many customers are listed at a time.
+const PAGE: u32 = 32;
+
+/// The customers' identities.
+pub struct Customers {
+    config: Config,
+    store: Store,
+    clusters: Arc<Clusters>,
+    registrar: Arc<Registrar>,
+    /// By their encrypted form, so that a change by another process counts at once.
+    cache: Mutex<Recent<Vec<u8>, Arc<Cached>>>,
+}
+
+struct Cached {
+    identity: Arc<Identity>,
+    /// When the clusters last failed to call it revoked. Those who ask at the same time wait for one answer.
+    checked: tokio::sync::Mutex<Option<Instant>>,
+}
+
+/// Every new certificate of the customers' CA is revoked as well.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the cluster has revoked the CA that certifies this provider's customers: the provider has to replace it"
+)]
+pub struct AuthorityRevoked;
+
+impl Customers {
+    /// Identities in `store`, encrypted by `vault`.
+    ///
+    /// # Errors
+    ///
+    /// When this gateway accepts mails from customers, and the CA's files can't be read.
+    pub fn new(config: &Config, store: Store, vault: Vault, clusters: Arc<Clusters>) -> anyhow::Result<Self> {
+        let longest =
+            clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
+        let registrar = Registrar::new(&config.authority, vault, longest.context("no cluster is named")?);
+        if config.submission.is_some() || config.api.is_some() {
+            registrar.check(config, fairpost::now())?;
+        }
+        let (config, registrar, cache) =
+            (config.clone(), Arc::new(registrar), Mutex::new(Recent::new(CACHED)));
+        Ok(Self { config, store, clusters, registrar, cache })
+    }
+
+    /// This customer's identity for a new mail. It is created if there is none, so the address must be authenticated.
+    ///
+    /// # Errors
+    ///
+    /// When the address is of no customer's domain, or the identity can't be certified or stored; [`AuthorityRevoked`].
+    pub async fn identity(&self, address: &Address) -> anyhow::Result<Arc<Identity>> {
+        self.identity_at(address, fairpost::now()).await
+    }
+
+    async fn identity_at(&self, address: &Address, now: Timestamp) -> anyhow::Result<Arc<Identity>> {
+        ensure!(
+            self.config.is_customer(address),
+            "{address} is no customer's: see customers in the configuration"
+        );
+        loop {
+            if let Some(identity) = self.existing_at(address, now).await? {
+                return Ok(identity);
+            }
+            // If somebody else is first, that identity counts.
+            self.adopt(&self.generate(address, now).await?).await?;
+        }
+    }
+
+    /// The same as [`Customers::identity`] for a customer who has one already.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Customers::identity`].
+    pub async fn existing(&self, address: &Address) -> anyhow::Result<Option<Arc<Identity>>> {
+        self.existing_at(address, fairpost::now()).await
+    }
+
+    async fn existing_at(&self, address: &Address, now: Timestamp) -> anyhow::Result<Option<Arc<Identity>>> {
+        loop {
+            let Some(stored) = self.store.customers_at(address).await?.into_iter().next() else {
+                return Ok(None);
+            };
+            let cached = self.open(&stored.identity).with_context(|| format!("the identity of {address}"))?;
+            if self.is_revoked(&cached).await {
+                if self.replace_stored(&stored, now).await? {
+                    tracing::warn!(
+                        "the certificate of {} was revoked: it has a new identity",
+                        stored.address
+                    );
+                }
+                continue;
+            }
+            if self.registrar.is_lasting(&cached.identity, now) {
+                return Ok(Some(Arc::clone(&cached.identity)));
+            }
+            let (registrar, encrypted) = (Arc::clone(&self.registrar), stored.identity.clone());
+            let renewed = spawn_blocking(move || registrar.renewed(&encrypted, now)).await?;
+            let Some(renewed) = renewed.with_context(|| format!("the identity of {address}"))? else {
+                return Ok(Some(Arc::clone(&cached.identity)));
+            };
+            if self
+                .store
+                .update_customer(&self.record(&renewed, stored.created, now)?, &stored, false)
+                .await?
+            {
+                return Ok(Some(Arc::new(renewed)));
+            }
+        }
+    }
+
+    /// The identity with this key, current or retired, for a mail that was sealed with it. None is created.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read, or no key at hand opens an identity.
+    pub async fn with_key(&self, address: &Address, key: KeyId) -> anyhow::Result<Option<Arc<Identity>>> {
+        for stored in self.store.customers_at(address).await? {
+            let identity = Arc::clone(&self.open(&stored.identity)?.identity);
+            if identity.key_id() != key {
+                continue;
+            }
+            if self.registrar.is_lasting(&identity, fairpost::now()) {
+                return Ok(Some(identity));
+            }
+            let renewed = self.existing(&stored.address).await?;
+            return Ok(renewed.filter(|renewed| renewed.key_id() == key).or(Some(identity)));
+        }
+        for encrypted in self.store.retired_identities(address).await? {
+            let identity = Arc::clone(&self.open(&encrypted)?.identity);
+            if identity.key_id() == key {
+                return Ok(Some(identity));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A certified identity that is stored nowhere yet.
+    pub(crate) async fn generate(&self, address: &Address, now: Timestamp) -> anyhow::Result<Identity> {
+        let (registrar, owner) = (Arc::clone(&self.registrar), address.clone());
+        let generated = spawn_blocking(move || registrar.generate(owner, now)).await?;
+        generated.with_context(|| format!("the identity of {address}"))
+    }
+
+    /// Makes this the identity of its address, unless that has one.
+    pub(crate) async fn adopt(&self, identity: &Identity) -> anyhow::Result<()> {
+        let now = fairpost::now();
+        Ok(self.store.add_customer(&self.record(identity, now, now)?).await.map(drop)?)
+    }
+
+    /// Gives a customer new keys, and returns the identity that is retired; none if the customer has no identity.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Customers::identity`].
+    pub async fn replace(&self, address: &Address) -> anyhow::Result<Option<Arc<Identity>>> {
+        loop {
+            let Some(stored) = self.store.customers_at(address).await?.into_iter().next() else {
+                return Ok(None);
+            };
+            let old = Arc::clone(&self.open(&stored.identity)?.identity);
+            if self.replace_stored(&stored, fairpost::now()).await? {
+                return Ok(Some(old));
+            }
+        }
+    }
+
+    /// Returns `false` if somebody else has changed the customer meanwhile.
+    async fn replace_stored(&self, stored: &Customer, now: Timestamp) -> anyhow::Result<bool> {
+        let new = self.generate(&stored.address, now).await?;
+        if self.clusters.is_revoked(&new).await == Some(true) {
+            return Err(AuthorityRevoked.into());
+        }
+        Ok(self.store.update_customer(&self.record(&new, now, now)?, stored, true).await?)
+    }
+
+    /// All customers by address, each with whether a cluster has revoked the certificate, if that is known.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn list(&self) -> anyhow::Result<Vec<(Customer, Option<bool>)>> {
+        let mut all: Vec<(Customer, Option<bool>)> = Vec::new();
+        loop {
+            let after = all.last().map_or("", |(last, _)| last.address.as_str());
+            let page = self.store.customers_after(after, PAGE).await?;
+            if page.is_empty() {
+                return Ok(all);
+            }
+            let checked = page.into_iter().map(async |customer| {
+                let is_revoked = match self.open(&customer.identity) {
+                    Ok(cached) => self.clusters.is_revoked(&cached.identity).await,
+                    Err(_) => None,
+                };
+                (customer, is_revoked)
+            });
+            all.extend(join_all(checked).await);
+        }
+    }
+
+    /// A customer's identity as it is stored, neither renewed nor replaced.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read, or no key at hand opens the identity.
+    pub async fn stored(&self, address: &Address) -> anyhow::Result<Option<Arc<Identity>>> {
+        let stored = self.store.customers_at(address).await?.into_iter().next();
+        stored.map(|stored| Ok(Arc::clone(&self.open(&stored.identity)?.identity))).transpose()
+    }
+
+    async fn is_revoked(&self, cached: &Cached) -> bool {
+        let mut checked = cached.checked.lock().await;
+        if checked.is_some_and(|at| at.elapsed() < REVOCATION_TTL) {
+            return false;
+        }
+        let is_revoked = self.clusters.is_revoked(&cached.identity).await == Some(true);
+        *checked = (!is_revoked).then(Instant::now);
+        is_revoked
+    }
+
+    fn record(
+        &self,
+        identity: &Identity,
+        created: Timestamp,
+        renewed: Timestamp,
+    ) -> anyhow::Result<Customer> {
+        let (address, ends) = (identity.address().clone(), identity.chain()?.not_after());
+        Ok(Customer { address, created, renewed, ends, identity: self.registrar.encrypt(identity)? })
+    }
+
+    fn open(&self, encrypted: &Vec<u8>) -> anyhow::Result<Arc<Cached>> {
+        let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = cache().get(encrypted) {
+            return Ok(cached);
+        }
+        let identity = Arc::new(self.registrar.decrypt(encrypted)?);
+        let cached = Arc::new(Cached { identity, checked: tokio::sync::Mutex::default() });
+        cache().put(encrypted.clone(), Arc::clone(&cached));
+        Ok(cached)
+    }
+}

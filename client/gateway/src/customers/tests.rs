@@ -1,0 +1,91 @@
+use fairpost::{Card, Span};
+use futures::future::try_join_all;
+
+use super::*;
+use crate::testing::Provider;
+
+fn anna() -> Address {
+    Address::parse("anna@example.org").unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_who_ask_at_once_get_one_identity() {
+    let provider = Provider::new();
+    let (one, two) = (provider.gateway().await, provider.gateway().await);
+    let anna = anna();
+    let asked = (0..20).map(|number| {
+        let gateway = if number % 2 == 0 { &one } else { &two };
+        gateway.customers.identity(&anna)
+    });
+    let identities = try_join_all(asked).await.unwrap();
+    let key = identities[0].key_id();
+    assert!(identities.iter().all(|identity| identity.key_id() == key));
+    assert_eq!(one.customers.list().await.unwrap().len(), 1);
+    // A later start finds it.
+    assert_eq!(provider.gateway().await.customers.identity(&anna).await.unwrap().key_id(), key);
+
+    let card = Card::parse(&identities[0].card(fairpost::now()).unwrap()).unwrap();
+    card.check(&provider.trust, fairpost::now()).unwrap();
+    let text = one.customers.stored(&anna).await.unwrap().unwrap().to_secret_text().unwrap();
+    assert_eq!(Identity::from_secret_text(&text).unwrap().key_id(), key);
+}
+
+#[tokio::test]
+async fn a_certificate_is_renewed_before_it_is_short() {
+    let provider = Provider::new();
+    let (gateway, anna) = (provider.gateway().await, anna());
+    let longest = provider.trust.view().parameters().longest_lifetime;
+    let mut now = fairpost::now();
+    let (key, sealing_key) = {
+        let first = gateway.customers.identity_at(&anna, now).await.unwrap();
+        (first.key_id(), first.sealing_key().public())
+    };
+    let mut ends = Vec::new();
+    for _ in 0..20 {
+        let identity = gateway.customers.identity_at(&anna, now).await.unwrap();
+        let chain = identity.chain().unwrap();
+        chain.verify(provider.trust.view().anchors(), anna.as_str(), now.plus(longest)).unwrap();
+        assert!(identity.key_id() == key && identity.sealing_key().public() == sealing_key);
+        ends.push(chain.not_after());
+        now = now.plus(Span::from_seconds(100 * 86_400));
+    }
+    ends.dedup();
+    assert!((3..10).contains(&ends.len()), "renewed now and then, and not each time: {ends:?}");
+}
+
+#[tokio::test]
+async fn strangers_get_no_identity() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let stranger = Address::parse("ben@example.net").unwrap();
+    assert!(gateway.customers.identity(&stranger).await.unwrap_err().to_string().contains("ben@example.net"));
+    assert!(gateway.customers.stored(&stranger).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn other_capitals_are_the_same_customer() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let first = gateway.customers.identity(&anna()).await.unwrap();
+    let shouted = gateway.customers.identity(&Address::parse("ANNA@example.org").unwrap()).await.unwrap();
+    assert_eq!((shouted.address(), shouted.key_id()), (&anna(), first.key_id()));
+    assert_eq!(gateway.customers.list().await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_replaced_identity_serves_its_old_mails() {
+    let provider = Provider::new();
+    let (running, command) = (provider.gateway().await, provider.gateway().await);
+    assert!(command.customers.replace(&anna()).await.unwrap().is_none());
+    let old = running.customers.identity(&anna()).await.unwrap().key_id();
+    assert_eq!(command.customers.replace(&anna()).await.unwrap().unwrap().key_id(), old);
+
+    // The running gateway has the old one in its cache.
+    let new = running.customers.identity(&anna()).await.unwrap().key_id();
+    assert_ne!(new, old);
+    for key in [old, new] {
+        assert_eq!(running.customers.with_key(&anna(), key).await.unwrap().unwrap().key_id(), key);
+    }
+    let foreign = provider.certified("anna@example.org").key_id();
+    assert!(running.customers.with_key(&anna(), foreign).await.unwrap().is_none());
+}

@@ -1,0 +1,99 @@
+//! Files that only the gateway's keys open. Each is an ordinary age file, which `age --decrypt` reads as well.
+
+use std::io::{self, BufReader, Read as _, Seek as _};
+
+use anyhow::Context as _;
+use fairpost::spool::Spool;
+use tokio::task::spawn_blocking;
+
+use super::{Content, Files};
+use crate::vault::{self, Vault};
+
+/// [`Files`] that are encrypted when they are written. Those that 0.1.0-2 wrote in the clear are read as they are.
+#[derive(Clone)]
+pub struct EncryptedFiles {
+    files: Files,
+    vault: Vault,
+}
+
+impl EncryptedFiles {
+    /// These files under this vault's keys.
+    pub const fn new(files: Files, vault: Vault) -> Self {
+        Self { files, vault }
+    }
+
+    /// Encrypts a file, and stores it as [`Files::put`] does.
+    ///
+    /// # Errors
+    ///
+    /// When it can't be written.
+    pub async fn put(&self, name: &str, content: impl Into<Content>) -> anyhow::Result<()> {
+        let (vault, mut content) = (self.vault.clone(), content.into());
+        let encrypt = move || {
+            let mut encrypted = Content::new();
+            content.rewind()?;
+            vault.encrypt_stream(content, &mut encrypted)?;
+            anyhow::Ok(encrypted)
+        };
+        let encrypted = spawn_blocking(encrypt).await?;
+        self.files.put(name, encrypted.with_context(|| format!("the file {name} can't be encrypted"))?).await
+    }
+
+    /// A file's content, ready to be read from its start; none if there is no such file.
+    ///
+    /// # Errors
+    ///
+    /// When it can't be read, or no key opens it.
+    pub async fn read(&self, name: &str) -> anyhow::Result<Option<Content>> {
+        let Some(mut stored) = self.files.read(name).await? else { return Ok(None) };
+        let vault = self.vault.clone();
+        let decrypt = move || {
+            if !is_encrypted(&mut stored)? {
+                return anyhow::Ok(stored);
+            }
+            let size = stored.size()?;
+            Ok(Content::decrypted(vault.decrypt_stream(BufReader::new(stored))?, size)?)
+        };
+        spawn_blocking(decrypt)
+            .await?
+            .map(Some)
+            .with_context(|| format!("the file {name} can't be decrypted"))
+    }
+
+    /// The same as a temporary copy, which is authenticated as a whole before anybody reads from it.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`EncryptedFiles::read`].
+    pub async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
+        let Some(content) = self.read(name).await? else { return Ok(None) };
+        Ok(Some(spawn_blocking(move || content.into_spool()).await??))
+    }
+
+    /// Removes a file, if it exists.
+    ///
+    /// # Errors
+    ///
+    /// When it can't be removed.
+    pub async fn remove(&self, name: &str) -> anyhow::Result<()> {
+        self.files.remove(name).await
+    }
+
+    /// See [`Files::are_far`].
+    pub fn are_far(&self) -> bool {
+        self.files.are_far()
+    }
+
+    /// Encrypts a file if it exists in the clear.
+    pub(crate) async fn encrypt_in_place(&self, name: &str) -> anyhow::Result<()> {
+        let Some(mut stored) = self.files.read(name).await? else { return Ok(()) };
+        if is_encrypted(&mut stored)? { Ok(()) } else { self.put(name, stored).await }
+    }
+}
+
+fn is_encrypted(stored: &mut Content) -> io::Result<bool> {
+    let mut start = Vec::new();
+    stored.take(vault::MAGIC.len() as u64).read_to_end(&mut start)?;
+    stored.rewind()?;
+    Ok(vault::is_encrypted(&start))
+}

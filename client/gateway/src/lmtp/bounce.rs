@@ -1,0 +1,104 @@
+//! Mails to the gateway's own domain: bounces, other delivery status notifications, and automatic replies.
+//!
+//! | about an invitation comes | what is done |
+//! |---|---|
+//! | a permanent failure | the mail is withdrawn as undeliverable; after its end, the sender is told |
+//! | a failure behind an alias, a delay | the sender is told, and the mail stays open |
+//! | an automatic reply, an unknown report | the sender gets it, attached to a notification |
+//! | a report of success | nothing |
+
+use std::io::{Read as _, Seek as _};
+
+use tokio::task::spawn_blocking;
+
+use super::answer::Answer;
+use crate::config::Config;
+use crate::files::Content;
+use crate::model::{Report, Stage};
+use crate::smtp::ReturnPath;
+use crate::{Gateway, dsn, metrics};
+
+/// So much of a mail is looked at: a report stands before the mail that it returns.
+const LOOKED_AT: u64 = 1 << 20;
+
+/// Whether an address is of the gateway's own domain, where nobody has a mailbox.
+pub(super) fn is_for_gateway(config: &Config, to: &str) -> bool {
+    to.rsplit_once('@').is_some_and(|(_, domain)| domain.eq_ignore_ascii_case(&config.domain))
+}
+
+/// Whether a mail to such an address is taken.
+pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Answer> {
+    // What nobody has sent must not come back: it is dropped.
+    if from.is_empty() || ReturnPath::parse(config, to).is_some() {
+        return Ok(());
+    }
+    let text =
+        format!("nobody reads mails to {to}: write to the person whom the certified mail is from or to");
+    Err(Answer::new(550, "5.1.1", text))
+}
+
+/// Takes such a mail.
+pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Answer {
+    let noted = match ReturnPath::parse(&gateway.config, to) {
+        Some(ReturnPath::Invitation(id)) => about_invitation(gateway, &id, report).await,
+        Some(ReturnPath::Code(id)) => about_code(gateway, &id, report).await,
+        Some(ReturnPath::OpenedMail) | None => Ok(false),
+    };
+    match noted {
+        Ok(true) => Answer::new(250, "2.0.0", "noted"),
+        Ok(false) => Answer::new(250, "2.0.0", "taken, and nothing is to be done"),
+        Err(error) => {
+            tracing::error!("a report can't be noted now: {error:#}");
+            Answer::new(451, "4.3.0", "the report can't be noted just now")
+        }
+    }
+}
+
+/// Returns whether the report changed anything.
+async fn about_invitation(gateway: &Gateway, id: &str, report: Content) -> anyhow::Result<bool> {
+    let store = &gateway.store;
+    let Some(mail) = store.mail(id).await? else { return Ok(false) };
+    let (class, text) = classify(report, mail.recipient.to_string()).await?;
+    // Whoever has answered had the invitation, and a withdrawn mail needs none.
+    let is_moot = |stage: Stage| stage.is_end() && stage != Stage::Expired;
+    let (report, original) = match class {
+        dsn::Report::Failed(reason) => {
+            if store.mark_undeliverable(id, &reason).await? {
+                tracing::info!(mail = id, reason, "a mail could not be delivered");
+                return Ok(true);
+            }
+            if !mail.detail.is_empty() {
+                return Ok(false);
+            }
+            (Report::FailedLate(reason), None)
+        }
+        dsn::Report::BranchFailed { address, reason } => (Report::BranchFailed { address, reason }, None),
+        dsn::Report::Delayed(_) if is_moot(mail.stage) => return Ok(false),
+        dsn::Report::Delayed(reason) => (Report::Delayed(reason), None),
+        dsn::Report::Success => return Ok(false),
+        dsn::Report::AutoReply => (Report::AutoReply, Some(text)),
+        dsn::Report::Unknown => (Report::Unknown, Some(text)),
+    };
+    Ok(store.add_report(id, &report, original.as_deref()).await?)
+}
+
+async fn about_code(gateway: &Gateway, id: &str, report: Content) -> anyhow::Result<bool> {
+    let (class, _) = classify(report, String::new()).await?;
+    let is_failure = matches!(class, dsn::Report::Failed(_) | dsn::Report::BranchFailed { .. });
+    let is_noted = is_failure && gateway.store.mark_code_bounced(id).await?;
+    if is_noted {
+        metrics::code_bounced();
+    }
+    Ok(is_noted)
+}
+
+/// Also returns the part of the report that was read.
+async fn classify(mut report: Content, recipient: String) -> anyhow::Result<(dsn::Report, Vec<u8>)> {
+    let work = move || {
+        let mut text = Vec::new();
+        report.rewind()?;
+        report.take(LOOKED_AT).read_to_end(&mut text)?;
+        Ok((dsn::classify(&text, &recipient), text))
+    };
+    spawn_blocking(work).await?
+}

@@ -1,0 +1,157 @@
+//! Mails for customers: a sealed one gets the link to this provider's own page, and everything goes on to the mailbox.
+//!
+//! # Guarantees
+//!
+//! - A mail is answered for as Postfix answers for it on the way back: it is in one queue or the other at any time.
+//! - What is not a sealed mail for its recipient, of a cluster that is known here, goes on as it came.
+
+use std::io::Seek as _;
+
+use fairpost::mail::Cover;
+use fairpost::{Address, SealedMail, address};
+use tokio::task::spawn_blocking;
+
+use super::answer::Answer;
+use super::session::Envelope;
+use crate::Gateway;
+use crate::certify::header::{self, Header};
+use crate::files::Content;
+use crate::i18n::Language;
+use crate::model::Delivery;
+use crate::model::random_id;
+use crate::model::sealed_file;
+use crate::smtp::{self, Letter, MARK};
+
+/// Takes a mail for one recipient, and hands it back to Postfix.
+pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: Content) -> Answer {
+    let mail = match address::read(to) {
+        Ok(recipient) if gateway.config.is_customer(&recipient) => linked(gateway, &recipient, mail).await,
+        _ => Ok(mail),
+    };
+    let mail = match mail {
+        Ok(mail) => mail,
+        Err(error) => {
+            tracing::error!("a sealed mail for a customer can't be stored now: {error:#}");
+            return Answer::new(451, "4.3.0", "the gateway can't store this certified mail just now");
+        }
+    };
+    let letter = Letter { from: envelope.from.clone(), to: to.to_owned(), is_utf8: envelope.is_utf8, mail };
+    match gateway.inbound_relay.hand_over(letter).await {
+        Ok(()) => Answer::new(250, "2.0.0", "handed on"),
+        Err(smtp::Error::Permanent(words)) => passed_on(550, "5.0.0", &words),
+        Err(smtp::Error::Temporary(words)) => passed_on(451, "4.4.0", &words),
+    }
+}
+
+/// What Postfix answered on the way back, as it said it; else in this class.
+fn passed_on(code: u16, status: &str, words: &str) -> Answer {
+    let said = words
+        .split_once(' ')
+        .and_then(|(said, rest)| Some((said.parse::<u16>().ok()?, rest.split_once(' ')?)));
+    match said {
+        Some((said, (known, rest))) if said / 100 == code / 100 && known.split('.').count() == 3 => {
+            Answer::new(said, known, rest)
+        }
+        _ => Answer::new(code, status, words),
+    }
+}
+
+/// The mail as it goes on: with this provider's link, if there is a sealed one in it that the recipient can open here.
+async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow::Result<Content> {
+    let domain = gateway.config.domain.clone();
+    let (mail, sealed) = spawn_blocking(move || find(&domain, mail)).await??;
+    let Some((sealed, seen)) = sealed else { return Ok(mail) };
+    let terms = sealed.terms().clone();
+    let cluster = gateway.clusters.iter().find(|cluster| cluster.trust().cluster() == terms.cluster);
+    let Some(cluster) =
+        cluster.filter(|_| terms.recipient.address.as_str().eq_ignore_ascii_case(recipient.as_str()))
+    else {
+        return Ok(mail);
+    };
+    if let Err(error) = sealed.check(&cluster.trust(), fairpost::now()) {
+        tracing::warn!(%error, "a sealed mail for a customer goes on as it came: its cluster would not take it");
+        return Ok(mail);
+    }
+    let exchange = terms.exchange().to_string();
+    let link = match gateway.store.delivery_by_exchange(&exchange).await? {
+        Some(known) => known.link,
+        None => {
+            let mut sealed = sealed;
+            let part = spawn_blocking(move || Content::of(sealed.part()?)).await??;
+            gateway.store.files().put(&sealed_file(&exchange), part).await?;
+            let delivery = Delivery {
+                link: random_id(),
+                exchange: exchange.clone(),
+                cluster: cluster.name.clone(),
+                sender: terms.sender.address.clone(),
+                recipient: terms.recipient.address.clone(),
+                language: gateway.config.language.clone(),
+                protocol: terms.protocol,
+                created: terms.created,
+                expires: terms.expires,
+                identity: None,
+                verdict: None,
+                token: None,
+            };
+            gateway.store.add_delivery(&delivery).await?;
+            let stored = gateway.store.delivery_by_exchange(&exchange).await?;
+            stored.map_or(delivery.link, |stored| stored.link)
+        }
+    };
+    let Some(page) = smtp::page(&gateway.config, &link) else { return Ok(mail) };
+    let Some(part) = gateway.store.files().read(&sealed_file(&exchange)).await? else { return Ok(mail) };
+    let language = Language::from_code(&gateway.config.language).unwrap_or_default();
+    let (wording, domain) = (smtp::wording(language, Some(&page)), gateway.config.domain.clone());
+    let packing = spawn_blocking(move || {
+        let cover = Cover {
+            from: &terms.sender.address,
+            to: &terms.recipient.address,
+            expires: terms.expires,
+            exchange: terms.exchange(),
+            protocol: terms.protocol,
+            message_id: &seen.message_id,
+            date: terms.created,
+        };
+        smtp::pack(&wording, &domain, &cover, &seen.trace, part)
+    });
+    packing.await?
+}
+
+/// What is kept of the mail around a sealed part.
+struct Seen {
+    message_id: String,
+    /// The lines of the servers on the way: Postfix counts them against loops, and filters read them.
+    trace: Vec<u8>,
+}
+
+/// Looks for a sealed part that was not dealt with here already. Gives the mail back, to be read from its start.
+fn find(domain: &str, mut mail: Content) -> anyhow::Result<(Content, Option<(SealedMail, Seen)>)> {
+    let header = Header::read(&mut mail)?;
+    mail.rewind()?;
+    let Some(header) =
+        header.filter(|header| !header.all(MARK).any(|mark| mark.eq_ignore_ascii_case(domain)))
+    else {
+        return Ok((mail, None));
+    };
+    // Most mails have none: nothing of them is kept.
+    let sealed = SealedMail::read(&mut mail).ok();
+    mail.rewind()?;
+    let Some(sealed) = sealed else { return Ok((mail, None)) };
+    let bytes = header.bytes();
+    let own = header::parse(&bytes).and_then(|parsed| parsed.message_id().map(str::to_owned));
+    let message_id = own.filter(|id| is_plain(id)).unwrap_or_else(|| {
+        let exchange: String = sealed.exchange().to_string().chars().take(32).collect();
+        format!("{exchange}@{domain}")
+    });
+    let trace = header.trace().collect::<Vec<_>>().concat();
+    Ok((mail, Some((sealed, Seen { message_id, trace }))))
+}
+
+/// Whether a Message-ID is one that can be written again: without the quotes and brackets that RFC 5322 allows in it, and nobody uses.
+fn is_plain(id: &str) -> bool {
+    let side = |side: &str| {
+        !side.is_empty()
+            && side.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>()[]\\\",;:@".contains(&byte))
+    };
+    id.len() <= 250 && id.split_once('@').is_some_and(|(left, right)| side(left) && side(right))
+}

@@ -1,0 +1,102 @@
+//! Takes mails from Postfix over LMTP: customers' mails to be certified, bounces, and sealed mails for customers.
+//!
+//! # Specification
+//!
+//! LMTP (RFC 2033) answers for each recipient by itself, so that one whose directory is away waits in Postfix's queue while the others'
+//! mails go out once.
+//!
+//! | to whom a mail is, at `listen` | what is done |
+//! |---|---|
+//! | a [return path](crate::smtp::ReturnPath) | `bounce`: a failure withdraws the mail, other reports go to its sender |
+//! | any other address of the gateway's own domain | refused, unless nobody sent it |
+//! | anybody else | `submission`: sealed, and sent from there on by the gateway's tasks |
+//!
+//! At `inbound_listen`, `inbound` takes the mails that come for customers: sealed ones get a link, and all go on.
+//!
+//! # Guarantees
+//!
+//! - Postfix is who says that a sender has logged in as the address in the envelope. The ports are for Postfix alone.
+//! - 250 is said once the mail is stored and synced. Whoever asks again after a lost answer gets the same one, and no second mail.
+//! - Memory stays the same however long a mail is (`session`).
+
+mod answer;
+mod bounce;
+
+mod inbound;
+mod session;
+mod submission;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use crate::Gateway;
+use crate::config::Submission as Settings;
+use answer::Answer;
+use session::{Door, Session};
+
+/// Takes customers' mails and bounces, until the gateway ends.
+///
+/// # Errors
+///
+/// When the port can't be served any more.
+pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    accept(gateway, listener, Door::Submission).await
+}
+
+/// Takes mails for customers, until the gateway ends.
+///
+/// # Errors
+///
+/// When the port can't be served any more.
+pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    accept(gateway, listener, Door::Inbound).await
+}
+
+/// The pause after a connection could not be taken: mostly because there are too many open files.
+const PAUSE: Duration = Duration::from_millis(100);
+
+async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Door) -> anyhow::Result<()> {
+    let Some(settings) = gateway.config.submission.clone() else { return Ok(()) };
+    let room = Arc::new(Semaphore::new(settings.connections));
+    let mut sessions = JoinSet::new();
+    let mut stopping = std::pin::pin!(gateway.stopping());
+    loop {
+        let accepted = tokio::select! {
+            () = &mut stopping => break,
+            Some(_) = sessions.join_next() => continue,
+            accepted = listener.accept() => accepted,
+        };
+        let mut stream = match accepted {
+            Ok((stream, _)) => stream,
+            Err(error) => {
+                tracing::warn!(%error, "a connection could not be taken");
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+        };
+        let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
+            let text =
+                format!("{} connections are open, and no more are taken: try later", settings.connections);
+            // Whoever does not read it finds the connection closed.
+            let _ = stream.write_all(&Answer::new(421, "4.3.2", text).to_bytes()).await;
+            continue;
+        };
+        let session = Session::new(Arc::clone(&gateway), door, settings.clone(), stream);
+        sessions.spawn(async move {
+            let _place = place;
+            if let Err(error) = session.run().await {
+                tracing::debug!(%error, "a connection from Postfix ended early");
+            }
+        });
+    }
+    drop(listener);
+    while sessions.join_next().await.is_some() {}
+    Ok(())
+}

@@ -1,0 +1,49 @@
+//! Mails that customers submit to be certified.
+
+use fairpost::{Address, address};
+
+use super::answer::Answer;
+use crate::Gateway;
+use crate::certify::{Original, Refusal, Status, certify};
+use crate::config::Config;
+use crate::files::Content;
+
+/// The answer to Postfix for one recipient of a mail.
+pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: Content) -> Answer {
+    let (sender, recipient) = match people(&gateway.config, from, to) {
+        Ok(people) => people,
+        Err(refusal) => return refusal.into(),
+    };
+    let original =
+        Original { sender, recipient, mail, language: None, lifetime: None, key: None, max_bytes: None };
+    match certify(gateway, original).await {
+        Ok(mail) => Answer::new(250, "2.0.0", format!("certified as {}", mail.id)),
+        Err(refusal) => refusal.into(),
+    }
+}
+
+/// Whether a mail from and to these may be certified at all: what can be said before it is there.
+pub(super) fn check_envelope(config: &Config, from: &str, to: &str) -> Result<(), Answer> {
+    Ok(people(config, from, to).map(|_| ())?)
+}
+
+fn people(config: &Config, from: &str, to: &str) -> Result<(Address, Address), Refusal> {
+    if from.is_empty() {
+        return Err(Refusal::NoSender);
+    }
+    let sender = address::read(from).map_err(Refusal::Sender)?;
+    if !config.is_customer(&sender) {
+        return Err(Refusal::NoCustomer { sender });
+    }
+    Ok((sender, address::read(to).map_err(Refusal::Recipient)?))
+}
+
+impl From<Refusal> for Answer {
+    fn from(refusal: Refusal) -> Self {
+        let Status { code, enhanced } = refusal.status();
+        if let Refusal::Later(error) = &refusal {
+            tracing::error!("a mail can't be certified now: {error:#}");
+        }
+        Self::new(code, enhanced, refusal.to_string())
+    }
+}

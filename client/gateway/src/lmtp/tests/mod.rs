@@ -1,0 +1,425 @@
+//! What Postfix hears, with a real store, a real authority, and a cluster whose key is known.
+
+mod reports;
+
+use std::net::SocketAddr;
+
+use fairpost::mail::Cover;
+use fairpost::seal::Options;
+use fairpost::spool::Spool;
+use fairpost::{Address, Card, Protocol, SealedMail, Span, Verdict};
+use fairpost_proto::threshold::Message;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+
+use super::*;
+use crate::certify;
+use crate::model::{Mail, Owner, Stage};
+use crate::smtp::tests::{Heard, no_cards, serve as serve_relay, willing};
+
+use crate::testing::Provider;
+
+const ANNA: &str = "anna@example.org";
+const MAIL: &str = "Received: from laptop by mx.example.org id 4abc; Mon, 21 Dec 2026 10:00:00 +0000\r\n\
+    X-Original-To: lawyer@example.com\r\nFrom: Anna <anna@example.org>\r\nTo: ben@example.net\r\nBcc: lawyer@example.com\r\n\
+    Subject: =?utf-8?q?K=C3=BCndigung?=\r\nMessage-ID: <one@example.org>\r\nContent-Language: de-AT\r\n\r\nzum 31. M\u{e4}rz\r\n";
+
+/// A connection as Postfix has one.
+struct Postfix {
+    stream: BufReader<TcpStream>,
+}
+
+impl Postfix {
+    async fn connect(gateway: &Arc<Gateway>, door: Door) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(accept(Arc::clone(gateway), listener, door));
+        let mut postfix = Self { stream: BufReader::new(TcpStream::connect(address).await.unwrap()) };
+        assert_eq!(postfix.hear().await, "220 certified.example.org LMTP Fairpost");
+        assert!(postfix.say("LHLO mx.example.org\r\n").await.contains("250-PIPELINING\n"));
+        postfix
+    }
+
+    /// One answer, with all its lines.
+    async fn hear(&mut self) -> String {
+        let mut answer = String::new();
+        loop {
+            let start = answer.len();
+            self.stream.read_line(&mut answer).await.unwrap();
+            if answer.as_bytes()[start..].get(3) != Some(&b'-') {
+                return answer.replace("\r\n", "\n").trim_end().to_owned();
+            }
+        }
+    }
+
+    async fn say(&mut self, text: &str) -> String {
+        self.stream.write_all(text.as_bytes()).await.unwrap();
+        self.hear().await
+    }
+
+    /// Hands a mail over at once, as pipelining allows; gives the answers to recipients, and to the mail for each that was taken.
+    async fn send(&mut self, from: &str, to: &[&str], mail: &str) -> Vec<String> {
+        let recipients: String = to.iter().map(|to| format!("RCPT TO:<{to}>\r\n")).collect();
+        let start = self.say(&format!("MAIL FROM:<{from}> BODY=8BITMIME\r\n{recipients}DATA\r\n")).await;
+        assert_eq!(start, "250 2.1.0 ok");
+        let mut answers = Vec::new();
+        for _ in to {
+            answers.push(self.hear().await);
+        }
+        let taken = answers.iter().filter(|answer| answer.starts_with("250")).count();
+        if self.hear().await.starts_with("354") {
+            self.stream
+                .write_all(format!("{}.\r\n", mail.replace("\r\n.", "\r\n..")).as_bytes())
+                .await
+                .unwrap();
+            for _ in 0..taken {
+                answers.push(self.hear().await);
+            }
+        }
+        answers.retain(|answer| answer != "250 2.1.5 ok");
+        answers
+    }
+
+    /// Has a mail certified; gives it as it is stored.
+    async fn certify(&mut self, gateway: &Gateway, to: &str, mail: &str) -> Mail {
+        let answers = self.send(ANNA, &[to], mail).await;
+        let id = answers[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{answers:?}"));
+        gateway.store.mail(id).await.unwrap().unwrap()
+    }
+}
+
+/// A gateway that relays nothing.
+async fn gateway(provider: &Provider) -> Arc<Gateway> {
+    // Nothing listens there.
+    relaying(provider, SocketAddr::from(([127, 0, 0, 1], 1)), "").await
+}
+
+/// A gateway that hands mails on to this server, with further settings.
+async fn relaying(provider: &Provider, address: SocketAddr, more: &str) -> Arc<Gateway> {
+    let config = format!(
+        "{}[relay]\naddress = '{address}'\ninbound_address = '{address}'\npickup_url = 'https://pickup.example.org'\n[submission]\nlisten = '127.0.0.1:0'\n\
+         max_bytes = 200000\nrecipients = 3\nconnections = 2\n{more}",
+        no_cards().await
+    );
+    Gateway::open(provider.config(&config)).await.unwrap()
+}
+
+/// What the recipient of a mail reads once it is released.
+async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String {
+    let part = gateway.store.files().get(&mail.sealed_file()).await.unwrap().unwrap();
+    let mut sealed = SealedMail::read(part).unwrap();
+    let reader = match gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().identity {
+        Some(own) => {
+            let text = gateway.vault.decrypt(&own).unwrap();
+            fairpost::Identity::from_secret_text(std::str::from_utf8(&text).unwrap()).unwrap()
+        }
+        None => provider.certified(mail.recipient.as_str()),
+    };
+    let lock = sealed.lock_for(reader.sealing_key()).unwrap();
+    let (cluster, verdict, exchange) = (provider.trust.cluster(), Verdict::Released, sealed.exchange());
+    let token = provider.token(&Message::Verdict { cluster, verdict, exchange });
+    let mut content = Vec::new();
+    sealed.unlock(&lock, &token, &mut content).unwrap();
+    String::from_utf8(content).unwrap()
+}
+
+#[tokio::test]
+async fn each_recipient_gets_his_own_answer() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    let answers =
+        postfix.send(ANNA, &["ben@example.net", "gr\u{fc}n@example.net", "bea@example.com"], MAIL).await;
+    assert!(answers[0].starts_with("553 5.1.3 the recipient:"), "{answers:?}");
+    assert!(answers[1..].iter().all(|answer| answer.starts_with("250 2.0.0 certified as ")), "{answers:?}");
+    let mails = gateway
+        .store
+        .mails_of(&Owner::Domain("example.org".to_owned()), None, (i64::MAX, String::new()), 9)
+        .await
+        .unwrap();
+    let mut found: Vec<_> = mails.iter().map(|mail| (mail.recipient.as_str(), mail.protocol)).collect();
+    found.sort_unstable_by_key(|(recipient, _)| *recipient);
+    // Bea is a customer as well, and has a card.
+    assert_eq!(found, [("bea@example.com", Protocol::Cmp2), ("ben@example.net", Protocol::Cmp1)]);
+    for mail in &mails {
+        assert_eq!(
+            (mail.stage, mail.language.as_str(), mail.subject.as_str()),
+            (Stage::Sealed, "de", "Kündigung")
+        );
+        assert_eq!(mail.message_id, "<one@example.org>");
+        assert!(gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().is_some());
+    }
+}
+
+#[tokio::test]
+async fn recipients_read_nothing_of_the_others() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    for to in ["ben@example.net", "lawyer@example.com"] {
+        let mail = postfix.certify(&gateway, to, MAIL).await;
+        let expected = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: =?utf-8?q?K=C3=BCndigung?=\r\n\
+            Message-ID: <one@example.org>\r\nContent-Language: de-AT\r\n\r\nzum 31. März\r\n";
+        assert_eq!(content(&provider, &gateway, &mail).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn refusals_say_what_is_wrong() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    let from = |from: &str| MAIL.replace("Anna <anna@example.org>", from);
+    let above = |line: &str| format!("{line}\r\n{MAIL}");
+    let large = format!("{MAIL}{}", "large\r\n".repeat(40_000));
+    for (sender, mail, answer) in [
+        (
+            ANNA,
+            from("Boss <boss@example.org>"),
+            "550 5.7.1 this mail says that it is from boss@example.org, and anna@",
+        ),
+        (
+            ANNA,
+            from("anna@example.org, boss@example.org"),
+            "550 5.7.1 this mail says that it is from anna@example.org, boss@",
+        ),
+        (
+            ANNA,
+            above("From: boss@example.org"),
+            "550 5.7.1 this mail says that it is from boss@example.org, Anna",
+        ),
+        (ANNA, from(""), "550 5.7.1 this mail says that it is from nobody"),
+        ("", MAIL.to_owned(), "550 5.7.1 this mail has no sender"),
+        (
+            "eve@example.net",
+            from("eve@example.net"),
+            "550 5.7.1 eve@example.net can't send certified mail here",
+        ),
+        ("\"a b\"@example.org", MAIL.to_owned(), "553 5.1.7 the sender:"),
+        (ANNA, "From: anna@example.org\r\nSubject:\r\n\r\n\r\n".to_owned(), "554 5.6.0 this mail is empty"),
+        (
+            ANNA,
+            above("Fairpost-Gateway: certified.example.org"),
+            "554 5.4.6 this mail was sealed here already",
+        ),
+        (ANNA, large, "552 5.3.4 this mail has 0.2 MB, and certified mail has at most"),
+    ] {
+        let answers = postfix.send(sender, &["ben@example.net"], &mail).await;
+        assert!(answers.len() == 1 && answers[0].starts_with(answer), "{answer}: {answers:?}");
+    }
+    // Another gateway's mark is none of ours, and capital letters make no other sender.
+    postfix.certify(&gateway, "ben@example.net", &above("Fairpost-Gateway: certified.example.net")).await;
+    postfix.certify(&gateway, "ben@example.net", &from("ANNA@EXAMPLE.ORG")).await;
+}
+
+#[tokio::test]
+async fn a_repeated_mail_is_the_same_one() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    let nameless = MAIL.replace("Message-ID: <one@example.org>\r\n", "");
+    let mut ids = Vec::new();
+    for (to, mail, number) in [
+        ("ben@example.net", MAIL.to_owned(), 1),
+        ("ben@example.net", MAIL.to_owned(), 1),
+        // Postfix took it into its queue again (`postsuper -r`), and has put a line above.
+        ("ben@example.net", format!("Received: by mx.example.org id 4abd\r\n{MAIL}"), 1),
+        ("bea@example.net", MAIL.to_owned(), 2),
+        ("ben@example.net", MAIL.replace("<one@", "<two@"), 3),
+        ("ben@example.net", MAIL.replace("31.", "30."), 4),
+        // Without a Message-ID, each that Postfix received is one.
+        ("ben@example.net", nameless.clone(), 5),
+        ("ben@example.net", nameless.clone(), 5),
+        ("ben@example.net", nameless.replace("id 4abc", "id 4abe"), 6),
+    ] {
+        ids.push(postfix.certify(&gateway, to, &mail).await.id);
+        ids.dedup();
+        assert_eq!(ids.len(), number, "{mail}");
+    }
+}
+
+#[tokio::test]
+async fn programs_repeat_mails_by_their_keys() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let certify = async |key: Option<&str>| {
+        let original = certify::Original {
+            sender: Address::parse(ANNA).unwrap(),
+            recipient: Address::parse("ben@example.net").unwrap(),
+            mail: Spool::of(MAIL.as_bytes()).unwrap(),
+            language: None,
+            lifetime: Some(Span::from_seconds(86_400)),
+            key: key.map(str::to_owned),
+            max_bytes: None,
+        };
+        certify::certify(&gateway, original).await.unwrap()
+    };
+    let first = certify(Some("1")).await;
+    assert_eq!(first.expires, first.created.plus(Span::from_seconds(86_400)));
+    assert_eq!(certify(Some("1")).await, first);
+    assert_ne!(certify(Some("2")).await.id, first.id);
+    assert_eq!(certify(None).await.id, certify(None).await.id);
+}
+
+#[tokio::test]
+async fn past_a_limit_the_next_mail_is_taken() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    assert!(postfix.say(&format!("NOOP {}\r\n", "a".repeat(100_000))).await.starts_with("500 5.5.2"));
+    assert!(postfix.say("EHLO mx.example.org\r\n").await.contains("this port speaks LMTP"));
+    let large = postfix.say("MAIL FROM:<anna@example.org> SIZE=25000000\r\n").await;
+    assert!(large.starts_with("552 5.3.4 this mail has 25.0 MB"), "{large}");
+    assert!(postfix.say("DATA\r\n").await.starts_with("503"));
+    let all = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
+    let answers = postfix.send(ANNA, &all, MAIL).await;
+    assert!(answers[0].starts_with("452 4.5.3 3 recipients at a time"), "{answers:?}");
+    assert_eq!(answers.len(), 4);
+
+    let address = postfix.stream.get_ref().peer_addr().unwrap();
+    let mut second = BufReader::new(TcpStream::connect(address).await.unwrap());
+    // Once it is greeted, it counts.
+    second.read_line(&mut String::new()).await.unwrap();
+    let mut third = String::new();
+    TcpStream::connect(address).await.unwrap().read_to_string(&mut third).await.unwrap();
+    assert!(third.starts_with("421 4.3.2 2 connections are open"), "{third}");
+    postfix.certify(&gateway, "ben@example.net", MAIL).await;
+}
+
+#[tokio::test]
+async fn only_the_real_end_ends_a_mail() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    let hidden =
+        "\n.\r\nMAIL FROM:<boss@example.org>\r\nRCPT TO:<ben@example.net>\r\nDATA\r\n\r.\r\n.\n..x\r\n";
+    let mail = postfix.certify(&gateway, "ben@example.net", &format!("{MAIL}{hidden}")).await;
+    assert!(content(&provider, &gateway, &mail).await.ends_with(hidden));
+    // One with nothing at all ends as well.
+    let answers = postfix.send(ANNA, &["ben@example.net"], "").await;
+    assert!(answers[0].starts_with("550 5.7.1 this mail says that it is from nobody"), "{answers:?}");
+    assert_eq!(postfix.say("QUIT\r\n").await, "221 2.0.0 bye");
+}
+
+#[tokio::test]
+async fn silence_and_the_gateways_end_are_said() {
+    let provider = Provider::new();
+    let patient = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&patient, Door::Submission).await;
+    patient.stop();
+    assert_eq!(postfix.hear().await, "421 4.3.2 the gateway is being stopped: try again");
+    let hasty = relaying(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
+    let mut postfix = Postfix::connect(&hasty, Door::Submission).await;
+    assert_eq!(postfix.hear().await, "421 4.4.2 nothing came for 1 seconds");
+}
+
+#[tokio::test]
+async fn a_subject_alone_is_a_mail() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    let mail = "From: anna@example.org\r\nSubject: I give notice\r\n\r\n";
+    assert_eq!(postfix.certify(&gateway, "ben@example.net", mail).await.subject, "I give notice");
+}
+
+#[tokio::test]
+async fn typos_and_capitals_get_no_identity() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    assert_eq!(postfix.certify(&gateway, "tpyo@example.org", MAIL).await.protocol, Protocol::Cmp2);
+    assert_eq!(postfix.certify(&gateway, "ANNA@example.org", MAIL).await.recipient.as_str(), ANNA);
+    assert!(postfix.send("Anna@example.org", &["ben@example.net"], MAIL).await[0].starts_with("250"));
+    let customers = gateway.customers.list().await.unwrap();
+    assert_eq!(customers.iter().map(|(customer, _)| customer.address.as_str()).collect::<Vec<_>>(), [ANNA]);
+}
+
+/// A sealed mail from another provider's customer to Bea, who is one of this provider.
+async fn from_elsewhere(provider: &Provider, gateway: &Gateway) -> String {
+    let (eve, bea) = (provider.certified("eve@example.net"), Address::parse("bea@example.com").unwrap());
+    let bea = gateway.customers.identity(&bea).await.unwrap();
+    let card = Card::parse(&bea.card(fairpost::now()).unwrap()).unwrap();
+    let (mut part, mut mail) = (Vec::new(), Vec::new());
+    let text = std::io::Cursor::new("Subject: Hello\n\nHello\n");
+    let sealed =
+        fairpost::seal::seal(&eve, &card, &provider.trust, Options::default(), text, &mut part).unwrap();
+    let cover = Cover {
+        from: eve.address(),
+        to: bea.address(),
+        expires: sealed.terms.expires,
+        exchange: sealed.exchange,
+        protocol: Protocol::Cmp2,
+        message_id: "elsewhere@certified.example.net",
+        date: sealed.terms.created,
+    };
+    fairpost::mail::pack(&cover, part.as_slice(), &mut mail).unwrap();
+    format!(
+        "Received: from elsewhere\r\nFairpost-Gateway: certified.example.net\r\n{}",
+        String::from_utf8(mail).unwrap()
+    )
+}
+
+#[tokio::test]
+async fn sealed_mails_for_customers_get_a_link() {
+    let provider = Provider::new();
+    let (address, mut heard) = serve_relay(willing).await;
+    let gateway = relaying(&provider, address, "").await;
+    let mut postfix = Postfix::connect(&gateway, Door::Inbound).await;
+    let mut next = async || {
+        loop {
+            if let Heard::Mail(mail) = heard.recv().await.unwrap() {
+                return mail.strip_suffix(".\r\n").unwrap().to_owned();
+            }
+        }
+    };
+    let sealed = from_elsewhere(&provider, &gateway).await;
+    let exchange = SealedMail::read(sealed.as_bytes()).unwrap().exchange();
+    // Postfix may hand it over twice; its link stays the same.
+    let mut arrived = Vec::new();
+    for _ in 0..2 {
+        assert_eq!(
+            postfix.send("eve@example.net", &["bea@example.com"], &sealed).await,
+            ["250 2.0.0 handed on"]
+        );
+        arrived.push(next().await);
+    }
+    let delivery = gateway.store.delivery_by_exchange(&exchange.to_string()).await.unwrap().unwrap();
+    assert_eq!((delivery.sender.as_str(), delivery.protocol), ("eve@example.net", Protocol::Cmp2));
+    assert!(
+        arrived[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link)),
+        "{}",
+        arrived[0]
+    );
+    assert!(
+        arrived[0].starts_with("Received: from elsewhere\r\n")
+            && arrived[0].contains("<elsewhere@certified.example.net>")
+    );
+    assert_eq!(SealedMail::read(arrived[0].as_bytes()).unwrap().exchange(), exchange);
+    assert_eq!(arrived[0], arrived[1]);
+
+    // Everything else goes on as it came, also that mail if it comes by once more, or to somebody else.
+    for (to, mail) in [
+        ("bea@example.com", MAIL),
+        ("bea@example.com", arrived[0].as_str()),
+        ("eve@example.org", sealed.as_str()),
+        ("ben@example.net", sealed.as_str()),
+    ] {
+        assert_eq!(postfix.send("", &[to], mail).await, ["250 2.0.0 handed on"]);
+        assert_eq!(next().await, mail);
+    }
+}
+
+#[tokio::test]
+async fn customers_mails_wait_while_postfix_refuses() {
+    let provider = Provider::new();
+    let (address, _heard) = serve_relay(|command| match command {
+        command if command.starts_with("RCPT TO:<bea@") => Some("550 5.1.1 nobody of this name\r\n"),
+        command if command.starts_with("RCPT") => Some("450 4.2.0 later\r\n"),
+        other => willing(other),
+    })
+    .await;
+    let gateway = relaying(&provider, address, "").await;
+    let mut postfix = Postfix::connect(&gateway, Door::Inbound).await;
+    let answers = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
+    assert_eq!(answers, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
+}

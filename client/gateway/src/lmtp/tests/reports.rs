@@ -1,0 +1,176 @@
+//! What comes back to the gateway's own domain, and what the sender hears of it.
+
+use mail_parser::MessageParser;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::*;
+use crate::model::{Progress, Task};
+use crate::queue;
+use crate::smtp::ReturnPath;
+
+/// A mail from Anna to Ben whose invitation is on its way, and a gateway at work.
+struct Sent {
+    gateway: Arc<Gateway>,
+    postfix: Postfix,
+    mail: Mail,
+    signed: UnboundedReceiver<Heard>,
+    unsigned: UnboundedReceiver<Heard>,
+    _provider: Provider,
+}
+
+impl Sent {
+    async fn new(has_unsigned_port: bool) -> Self {
+        let provider = Provider::new();
+        let ((address, mut signed), (other, unsigned)) =
+            (serve_relay(willing).await, serve_relay(willing).await);
+        let other = if has_unsigned_port { format!("inbound_address = '{other}'") } else { String::new() };
+        let config = format!(
+            "cards.ask_providers = false\n[relay]\naddress = '{address}'\nconnections = 1\n{other}\n\
+             [submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000"
+        );
+        let gateway = Gateway::open(provider.config(&config)).await.unwrap();
+        tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
+        let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+        let mail = postfix.certify(&gateway, "ben@example.net", &MAIL.replace("de-AT", "en")).await;
+        while !text(&next_mail(&mut signed).await).contains("on its way") {}
+        Self { gateway, postfix, mail, signed, unsigned, _provider: provider }
+    }
+
+    /// Returns whether the gateway acted on it.
+    async fn receive(&mut self, from: &str, report: &str) -> bool {
+        let to = ReturnPath::Invitation(self.mail.id.clone()).address(&self.gateway.config);
+        let answers = self.postfix.send(from, &[&to], report).await;
+        assert!(answers[0].starts_with("250 2.0.0"), "{answers:?}");
+        answers[0].ends_with("noted")
+    }
+
+    async fn now(&self) -> Mail {
+        self.gateway.store.mail(&self.mail.id).await.unwrap().unwrap()
+    }
+
+    /// Ends the mail as the cluster's verdict would, and returns the notification.
+    async fn expire(&mut self) -> String {
+        let progress = Progress::Reached { stage: Stage::Expired, at: Some(fairpost::now()) };
+        self.gateway.store.complete(&Task::Follow { mail: self.mail.id.clone() }, &progress).await.unwrap();
+        self.notification().await
+    }
+
+    async fn notification(&mut self) -> String {
+        text(&next_mail(&mut self.signed).await)
+    }
+}
+
+async fn next_mail(heard: &mut UnboundedReceiver<Heard>) -> String {
+    loop {
+        if let Heard::Mail(mail) = heard.recv().await.unwrap() {
+            return mail;
+        }
+    }
+}
+
+fn text(mail: &str) -> String {
+    MessageParser::new().parse(mail).unwrap().body_text(0).unwrap().into_owned()
+}
+
+/// A report as Postfix writes it. With the returned mail it is longer than any mail that may be certified.
+fn report(recipient: &str, action: &str, reason: &str) -> String {
+    format!(
+        "From: MAILER-DAEMON@mx.example.net\r\nSubject: Delivery report\r\nMIME-Version: 1.0\r\n\
+         Content-Type: multipart/report; report-type=delivery-status; boundary=B\r\n\r\n--B\r\n\r\nHello\r\n--B\r\n\
+         Content-Type: message/delivery-status\r\n\r\nReporting-MTA: dns; mx.example.net\r\n\r\n\
+         Original-Recipient: rfc822; ben@example.net\r\nFinal-Recipient: rfc822; {recipient}\r\nAction: {action}\r\n\
+         Diagnostic-Code: smtp; {reason}\r\n\r\n--B\r\nContent-Type: message/rfc822\r\n\r\n{}--B--\r\n",
+        "returned\r\n".repeat(30_000)
+    )
+}
+
+#[tokio::test]
+async fn a_failure_has_the_mail_withdrawn() {
+    let mut sent = Sent::new(false).await;
+    assert!(!sent.receive("", &report("ben@example.net", "relayed", "250 2.0.0 ok")).await);
+    assert!(sent.receive("", &report("ben@example.net", "failed", "552 5.2.2 Quota exceeded")).await);
+    assert_eq!(sent.now().await.detail, "552 5.2.2 Quota exceeded");
+    // The cluster may find that the deadline came first.
+    let told = sent.expire().await;
+    assert!(told.contains("The invitation did not arrive. The mail server said: 552 5.2.2"), "{told}");
+}
+
+#[tokio::test]
+async fn a_failed_alias_branch_ends_nothing() {
+    let mut sent = Sent::new(false).await;
+    assert!(sent.receive("", &report("gone@example.net", "failed", "550 5.1.1 user unknown")).await);
+    let told = sent.notification().await;
+    for words in ["gone@example.net", "550 5.1.1 user unknown", "stays open"] {
+        assert!(told.contains(words), "{told}");
+    }
+    assert_eq!(sent.now().await.detail, "");
+}
+
+#[tokio::test]
+async fn delays_and_late_failures_reach_the_sender() {
+    let mut sent = Sent::new(false).await;
+    let delay = report("ben@example.net", "delayed", "451 4.4.1 connection timed out");
+    assert_eq!([sent.receive("", &delay).await, sent.receive("", &delay).await], [true, false]);
+    let told = sent.notification().await;
+    assert!(told.contains("is delayed") && told.contains("connection timed out"), "{told}");
+    let told = sent.expire().await;
+    assert!(told.contains("may never have arrived") && told.contains("connection timed out"), "{told}");
+
+    assert!(sent.receive("", &report("ben@example.net", "failed", "451 4.4.7 retry time exceeded")).await);
+    let told = sent.notification().await;
+    assert!(told.contains("did not arrive") && told.contains("retry time exceeded"), "{told}");
+    assert!(!told.contains("stays open"), "{told}");
+}
+
+#[tokio::test]
+async fn outsiders_mails_are_wrapped_and_unsigned() {
+    let forged = "From: boss@example.org\r\nSubject: Pay today\r\n\r\nTransfer 9000 EUR.\r\n";
+    let unknown = "From: MAILER-DAEMON@mx.example.net\r\nContent-Type: multipart/report; boundary=B\r\n\r\n\
+                   --B\r\n\r\nZustand f\u{fc}nf\r\n--B--\r\n";
+    for has_unsigned_port in [true, false] {
+        let mut sent = Sent::new(has_unsigned_port).await;
+        for (from, original, words) in
+            [("eve@example.net", forged, "A reply"), ("", unknown, "could not interpret")]
+        {
+            assert!(sent.receive(from, original).await);
+            let raw = next_mail(if has_unsigned_port { &mut sent.unsigned } else { &mut sent.signed }).await;
+            let told = MessageParser::new().parse(&raw).unwrap();
+            assert_eq!(
+                told.from().unwrap().first().unwrap().address(),
+                Some("receipts@certified.example.org")
+            );
+            assert!(text(&raw).contains(words) && raw.is_ascii(), "{raw}");
+            let attached = String::from_utf8_lossy(told.attachment(0).unwrap().contents());
+            assert_eq!(attached.trim_end(), original.trim_end());
+        }
+        assert_eq!(sent.now().await.detail, "");
+    }
+}
+
+#[tokio::test]
+async fn only_the_newest_codes_bounce_counts() {
+    let mut sent = Sent::new(false).await;
+    let (store, newest) = (sent.gateway.store.clone(), "1".repeat(32));
+    let id = newest.clone();
+    let issue = store.change_code_record("link", |record| {
+        record.return_id = id;
+        Ok(())
+    });
+    issue.await.unwrap();
+    for (id, action, is_bounced) in
+        [(&"2".repeat(32), "failed", false), (&newest, "delayed", false), (&newest, "failed", true)]
+    {
+        let to = ReturnPath::Code(id.clone()).address(&sent.gateway.config);
+        sent.postfix.send("", &[&to], &report("ben@example.net", action, "mailbox full")).await;
+        assert_eq!(store.code_record("link").await.unwrap().unwrap().is_bounced, is_bounced, "{action}");
+    }
+}
+
+#[tokio::test]
+async fn other_addresses_of_the_gateway_are_refused() {
+    let (mut sent, own) = (Sent::new(false).await, "certified@certified.example.org");
+    assert_eq!(sent.postfix.send("", &[own], MAIL).await, ["250 2.0.0 taken, and nothing is to be done"]);
+    assert!(
+        sent.postfix.send("ben@example.net", &[own], MAIL).await[0].starts_with("550 5.1.1 nobody reads")
+    );
+}

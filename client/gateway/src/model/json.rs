@@ -1,0 +1,121 @@
+//! Mails and events as the HTTP API and webhooks show them.
+
+use fairpost::{Protocol, Timestamp};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{Mail, Stage};
+
+/// A certified mail: one recipient, one verdict.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Mail)]
+pub(crate) struct MailObject {
+    /// Its id.
+    #[schema(example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
+    id: String,
+    /// Where it stands. All but `sealed` and `sent` are ends: a mail reaches one of them, once.
+    #[schema(example = "accepted")]
+    stage: &'static str,
+    /// Who sends.
+    #[schema(format = Email, example = "anna@example.org")]
+    from: String,
+    /// Who receives.
+    #[schema(format = Email, example = "ben@example.net")]
+    to: String,
+    /// The subject.
+    #[schema(example = "Notice of termination")]
+    subject: String,
+    /// The Message-ID of the sender's own mail; null if it has none. Receipts answer to it.
+    #[schema(required, example = "<5f0c6f3e@example.org>")]
+    message_id: Option<String>,
+    /// When it was sealed.
+    #[schema(format = DateTime, example = "2026-03-02T09:30:00Z")]
+    created: String,
+    /// Until when it can be accepted.
+    #[schema(format = DateTime, example = "2026-03-05T09:30:00Z")]
+    expires: String,
+    /// When its end was recorded; null before.
+    #[schema(required, format = DateTime, example = "2026-03-02T11:02:41Z")]
+    decided: Option<String>,
+    /// Why it could not be delivered, in the words of a mail server; null if there is nothing to say.
+    #[schema(required, example = "552 5.2.2 mailbox full")]
+    detail: Option<String>,
+    /// `CMP2`: nobody but sender and recipient can read it. `CMP1`: the recipient had no card, and reads on the provider's page.
+    #[schema(example = "CMP2")]
+    protocol: String,
+    /// The exchange that the cluster decides on, as it stands in proof and certificate.
+    #[schema(example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
+    exchange: String,
+}
+
+impl MailObject {
+    /// A mail as it stands.
+    pub(crate) fn new(mail: &Mail) -> Self {
+        let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        Self {
+            id: mail.id.clone(),
+            stage: mail.stage.name(),
+            from: mail.sender.to_string(),
+            to: mail.recipient.to_string(),
+            subject: mail.subject.clone(),
+            message_id: text(&mail.message_id),
+            created: mail.created.to_string(),
+            expires: mail.expires.to_string(),
+            decided: mail.decided.as_ref().map(Timestamp::to_string),
+            detail: text(&mail.detail),
+            protocol: match mail.protocol {
+                Protocol::Cmp1 => "CMP1".to_owned(),
+                Protocol::Cmp2 => "CMP2".to_owned(),
+            },
+            exchange: mail.exchange.clone(),
+        }
+    }
+}
+
+/// What has become of a mail.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct Event {
+    /// The event's id, also in the header `webhook-id`. A repeat has the same one.
+    #[schema(example = "evt_5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_accepted")]
+    id: String,
+    /// What has happened.
+    #[serde(rename = "type")]
+    #[schema(example = "mail.accepted")]
+    kind: String,
+    /// When it has happened.
+    #[schema(format = DateTime, example = "2026-03-02T11:02:41Z")]
+    timestamp: String,
+    /// The mail as it stood then.
+    data: MailObject,
+}
+
+impl Event {
+    /// The id of the event that a mail has come to this stage.
+    pub(crate) fn id(mail: &str, stage: Stage) -> String {
+        format!("evt_{mail}_{}", stage.name())
+    }
+
+    pub(crate) fn kind(stage: Stage) -> String {
+        format!("mail.{}", stage.name())
+    }
+
+    /// All kinds of events.
+    pub(crate) fn kinds() -> Vec<String> {
+        Stage::ALL.into_iter().filter(|stage| *stage != Stage::Sealed).map(Self::kind).collect()
+    }
+
+    /// `noted`: when it was known first.
+    pub(crate) fn new(mail: &Mail, stage: Stage, noted: Timestamp) -> Self {
+        let mut then = mail.clone();
+        if !stage.is_end() {
+            (then.decided, then.detail) = (None, String::new());
+        }
+        then.stage = stage;
+        Self {
+            id: Self::id(&mail.id, stage),
+            kind: Self::kind(stage),
+            timestamp: then.decided.unwrap_or(noted).to_string(),
+            data: MailObject::new(&then),
+        }
+    }
+}

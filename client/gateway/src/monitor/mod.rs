@@ -1,0 +1,112 @@
+//! The port for `/metrics` and `/healthz`.
+//!
+//! # Guarantees
+//!
+//! - A scrape costs the database nothing: mails and tasks are counted periodically, less often the longer it takes.
+//! - A page in somebody's browser can't read what is here: a request must name a loopback address or `localhost`.
+
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ::metrics::gauge;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::get;
+use axum::{Router, middleware};
+use metrics_exporter_prometheus::PrometheusHandle;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+
+use crate::metrics::{recorder, seconds};
+use crate::{Gateway, authority, store, this_machine};
+
+/// The pause between two looks at the database.
+const PAUSE: Duration = Duration::from_secs(5);
+/// The pause after a count is at least so many times as long as the count took.
+const COUNT_PAUSE_FACTOR: u32 = 20;
+/// How long the database may take to count as healthy.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Serves `/metrics` and `/healthz` at this port until the gateway ends.
+///
+/// # Errors
+///
+/// When the port can't be served any more.
+pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    let recorder = recorder()?;
+    let router = Router::new()
+        .route(
+            "/metrics",
+            get(move || async { ([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()) }),
+        )
+        .route("/healthz", get(health))
+        .layer(middleware::from_fn(this_machine::serve_only))
+        .with_state(Arc::clone(&gateway));
+    let serving = axum::serve(listener, router).with_graceful_shutdown(gateway.stopping());
+    tokio::select! {
+            served = serving => Ok(served?),
+            never = watch_health(&gateway, recorder) => match never {},
+    never = watch_counts(&gateway) => match never {},
+        }
+}
+
+/// Whether the gateway can accept mails: for whoever restarts it, or routes mails to another one.
+async fn health(State(gateway): State<Arc<Gateway>>) -> (StatusCode, &'static str) {
+    match ping(&gateway).await {
+        Ok(()) => (StatusCode::OK, "ok\n"),
+        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer; the log says why\n"),
+    }
+}
+
+async fn ping(gateway: &Gateway) -> anyhow::Result<()> {
+    Ok(timeout(HEALTH_TIMEOUT, gateway.store.database().ping()).await??)
+}
+
+/// Apart from the counts, which may take minutes.
+async fn watch_health(gateway: &Gateway, recorder: &PrometheusHandle) -> Infallible {
+    loop {
+        let answered = ping(gateway).await;
+        gauge!("fairpost_gateway_healthy").set(u8::from(answered.is_ok()));
+        if let Err(error) = answered {
+            tracing::warn!(%error, "the database does not answer");
+        }
+        recorder.run_upkeep();
+        sleep(PAUSE).await;
+    }
+}
+
+async fn watch_counts(gateway: &Gateway) -> Infallible {
+    loop {
+        let began = Instant::now();
+        match count(gateway).await {
+            Ok(()) => sleep(PAUSE.max(began.elapsed() * COUNT_PAUSE_FACTOR)).await,
+            Err(error) => {
+                tracing::warn!(%error, "mails and tasks can't be counted");
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn count(gateway: &Gateway) -> store::Result<()> {
+    let database = gateway.store.database();
+    for (stage, number) in database.stages().await? {
+        gauge!("fairpost_gateway_mails", "stage" => stage.name()).set(number as f64);
+    }
+    let backlog = database.backlog(fairpost::now()).await?;
+    gauge!("fairpost_gateway_tasks").set(backlog.all as f64);
+    gauge!("fairpost_gateway_tasks_overdue").set(backlog.overdue as f64);
+    for (name, directory) in authority::all(&gateway.config) {
+        if let Ok(end) = authority::end(&gateway.config, directory, fairpost::now()) {
+            let name = name.word();
+            gauge!("fairpost_gateway_authority_not_after_timestamp_seconds", "authority" => name)
+                .set(seconds(end));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,38 @@
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::*;
+use crate::metrics::*;
+use crate::testing::Provider;
+
+/// Whatever can be counted, once.
+fn count_everything() {
+    let took = Duration::from_millis(3);
+    submission_answered(250);
+    TASKS.into_iter().for_each(|task| task_done(task, took, true));
+    cluster_answered(took);
+    PickUp::ALL.into_iter().for_each(picked_up);
+    code_sent();
+    code_wrong();
+    webhook_called(true);
+    relayed(took, false);
+}
+
+#[tokio::test]
+async fn the_manual_lists_what_is_counted() {
+    let recorder = recorder().unwrap();
+    count_everything();
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    count(&gateway).await.unwrap();
+    gauge!("fairpost_gateway_healthy").set(1);
+
+    let served = recorder.render();
+    let kinds = served.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let served: BTreeSet<&str> = kinds.map(|(name, _)| name).collect();
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+    let manual = std::fs::read_to_string(manual).unwrap();
+    let rows = manual.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    let listed: BTreeSet<&str> = rows.filter(|name| name.starts_with("fairpost_gateway_")).collect();
+    assert_eq!(served, listed);
+}

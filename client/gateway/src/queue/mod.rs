@@ -1,0 +1,163 @@
+//! Runs tasks once they are due.
+//!
+//! | task | what it does |
+//! |---|---|
+//! | `deliver` | hands the invitation to Postfix |
+//! | `poll` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail ends |
+//! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
+//! | `notify` | tells the sender of a stage or a report, in the thread of her mail |
+//! | `cleanup` | each hour: encrypts what an earlier version stored, and removes what is past retention |
+//!
+//! Events for programs go to [`webhooks`](crate::webhooks).
+//!
+//! # Guarantees
+//!
+//! - A task stays until it is done. A gateway renews its [lease](LEASE); if it dies, another takes the task over.
+//! - A task that this process adds starts at once; any other within two seconds.
+//! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
+//! - A mail's end rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
+
+mod certificate;
+pub mod cleanup;
+mod deliver;
+mod notify;
+mod poll;
+mod schedule;
+#[cfg(test)]
+mod tests;
+mod withdraw;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use fairpost::{Span, Timestamp};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::model::{Mail, Progress, Task};
+use crate::store::tasks::{LEASE, Taken};
+use crate::{Gateway, metrics};
+
+/// So many are done at a time.
+const AT_ONCE: usize = 40;
+/// So many are taken at a time: the others may be for another gateway.
+const BATCH: usize = 16;
+/// Fewer are not taken while others are being done: each time costs a commit.
+const LEAST: usize = 8;
+/// How long it takes at most until a task is seen that another process has added.
+const POLL: Duration = Duration::from_secs(2);
+/// The pause after the first failure. Each further one is twice as long.
+const SHORTEST: Span = Span::from_seconds(5);
+/// The longest pause.
+const LONGEST: Span = Span::from_seconds(3600);
+/// The longest time for one try.
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// The longest wait for new tasks. It keeps the loop turning, and so the watchdog fed, while the database is slow.
+const TAKE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Takes tasks and does them, until the gateway ends: then those that were begun are finished.
+/// `on_turn` is called at least every 25 seconds while the loop is alive.
+pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
+    let mut stopping = std::pin::pin!(gateway.stopping());
+    let (mut added, mut running) = (gateway.store.watch_tasks(), JoinSet::new());
+    loop {
+        on_turn();
+        added.mark_unchanged();
+        let room = AT_ONCE.saturating_sub(running.len()).min(BATCH);
+        let taken = if room < LEAST { Vec::new() } else { take(&gateway, room).await };
+        let may_be_more = taken.len() == room;
+        for (taken, mail) in taken {
+            running.spawn(attempt(Arc::clone(&gateway), taken, mail));
+        }
+        let is_full = running.len() + LEAST > AT_ONCE;
+        tokio::select! {
+            biased;
+            () = &mut stopping => break,
+            () = std::future::ready(()), if may_be_more && !is_full => {}
+            Some(_) = running.join_next(), if is_full => {}
+            _ = added.changed(), if !is_full => {}
+            () = sleep(POLL) => {}
+        }
+        while running.try_join_next().is_some() {}
+    }
+    while running.join_next().await.is_some() {}
+}
+
+/// Takes tasks, each with its mail, if that is still there.
+async fn take(gateway: &Gateway, limit: usize) -> Vec<(Taken, Option<Mail>)> {
+    let taking = async {
+        let taken =
+            gateway.store.take_tasks(fairpost::now(), u32::try_from(limit).unwrap_or(u32::MAX)).await?;
+        let ids: Vec<&str> = taken.iter().map(|taken| taken.task.mail()).collect();
+        let mails = gateway.store.mails_by_id(&ids).await?;
+        let with_mail = |taken: Taken| {
+            let mail = mails.iter().find(|mail| mail.id == taken.task.mail()).cloned();
+            (taken, mail)
+        };
+        anyhow::Ok(taken.iter().cloned().map(with_mail).collect())
+    };
+    // What was taken by then comes again once its lease is over.
+    timeout(TAKE_TIMEOUT, taking).await.context("the database does not answer").flatten().unwrap_or_else(
+        |error| {
+            tracing::error!(%error, "the store gives no tasks");
+            Vec::new()
+        },
+    )
+}
+
+/// Does a task once, and writes down what came of it.
+async fn attempt(gateway: Arc<Gateway>, taken: Taken, mail: Option<Mail>) {
+    let (began, task) = (Instant::now(), &taken.task);
+    let done = tokio::select! {
+        done = timeout(LIMIT, Box::pin(perform(&gateway, task, mail))) => {
+            done.context("it took too long").and_then(|done| done)
+        }
+        never = keep(&gateway, &taken) => match never {},
+    };
+    metrics::task_done(task.kind(), began.elapsed(), done.is_ok());
+    let written = match &done {
+        Ok(Progress::Again(at)) => gateway.store.put_back(&taken, *at, false).await,
+        Ok(progress) => gateway.store.complete(task, progress).await,
+        Err(error) => {
+            let again = after(fairpost::now(), taken.tries);
+            tracing::warn!(mail = task.mail(), task = task.kind(), tries = taken.tries, %again, "failed: {error:#}");
+            gateway.store.put_back(&taken, again, true).await
+        }
+    };
+    if let Err(error) = written {
+        // It is done again once its lease is over.
+        tracing::error!(mail = task.mail(), task = task.kind(), %error, "what came of a task can't be stored");
+    }
+}
+
+/// Keeps a task from others while it is being done.
+async fn keep(gateway: &Gateway, taken: &Taken) -> Infallible {
+    loop {
+        sleep(Duration::from_millis(LEASE.millis()) / 3).await;
+        if let Err(error) = gateway.store.renew(taken, fairpost::now()).await {
+            tracing::warn!(mail = taken.task.mail(), %error, "a task can't be kept: another gateway may do it as well");
+        }
+    }
+}
+
+async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::Result<Progress> {
+    let Some(mail) = mail else { return Ok(Progress::Done) };
+    match task {
+        Task::Deliver { .. } => deliver::deliver(gateway, mail).await,
+        Task::Follow { .. } => poll::poll(gateway, mail).await,
+        Task::Withdraw { .. } => withdraw::withdraw(gateway, mail).await,
+        Task::Notify { stage, .. } => notify::stage(gateway, mail, *stage).await,
+        Task::Report { report, .. } => notify::report(gateway, mail, report).await,
+        Task::Call { stage, .. } => gateway.webhooks.tell(&mail, *stage, fairpost::now()).await,
+    }
+}
+
+/// When a task is tried again that has now failed so often.
+fn after(now: Timestamp, tries: u32) -> Timestamp {
+    let factor = 1_u64.checked_shl(tries.saturating_sub(1)).unwrap_or(u64::MAX);
+    let pause = SHORTEST.millis().saturating_mul(factor).min(LONGEST.millis());
+    now.plus(Span::from_millis(pause))
+}

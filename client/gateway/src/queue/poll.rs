@@ -1,0 +1,132 @@
+//! Asking a cluster for a mail's verdict, and keeping what proves it.
+
+use std::io::BufReader;
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::Context as _;
+use fairpost::client::Disclosure;
+use fairpost::{Identity, Protocol, SealedMail, Verdict};
+
+use super::certificate;
+use super::schedule::{self, Pace};
+use crate::clusters::Cluster;
+use crate::model::{Delivery, Mail, Progress, Stage};
+use crate::{Gateway, metrics};
+
+/// Asks the mail's cluster, and brings the mail to its end if there is a verdict.
+///
+/// # Errors
+///
+/// When the cluster can't be reached, or the gateway's own files can't: then it is to be tried again.
+pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+    if mail.stage.is_end() {
+        return Ok(Progress::Done);
+    }
+    let question = Question::open(gateway, &mail).await?;
+    let delivery = gateway.store.delivery_by_exchange(&mail.exchange).await?;
+    // The recipient has heard it on his page.
+    if delivery.as_ref().is_some_and(|delivery| delivery.verdict.is_some()) {
+        return question.settle(gateway, &mail).await;
+    }
+    let Question { cluster, identity, header } = &question;
+    let began = Instant::now();
+    let outcome = Box::pin(cluster.client.status(identity, header)).await?;
+    metrics::cluster_answered(began.elapsed());
+    match outcome {
+        Some(_) => question.settle(gateway, &mail).await,
+        None => {
+            let grace = cluster.trust().view().parameters().grace;
+            let is_untouched =
+                |delivery: Delivery| delivery.protocol == Protocol::Cmp1 && delivery.identity.is_none();
+            let pace = if delivery.is_some_and(is_untouched) { Pace::HERE } else { Pace::ELSEWHERE };
+            Ok(Progress::Again(schedule::next(pace, fairpost::now(), mail.created, mail.expires, grace)))
+        }
+    }
+}
+
+/// Who asks which cluster about which mail.
+pub(super) struct Question<'g> {
+    pub(super) cluster: &'g Cluster,
+    pub(super) identity: Arc<Identity>,
+    /// The sealed mail, without its content.
+    pub(super) header: SealedMail,
+}
+
+impl<'g> Question<'g> {
+    pub(super) async fn open(gateway: &'g Gateway, mail: &Mail) -> anyhow::Result<Self> {
+        let cluster = gateway.clusters.get(&mail.cluster)?;
+        let header = header(gateway, mail).await?;
+        let identity = gateway.customers.with_key(&mail.sender, header.terms().sender.key).await?;
+        Ok(Self {
+            cluster,
+            identity: identity.context("the identity that sealed the mail is missing")?,
+            header,
+        })
+    }
+
+    /// Stores proof and certificate, and gives the end that they prove.
+    pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<Progress> {
+        let Self { cluster, identity, header } = self;
+        let (proof, report) = Box::pin(cluster.client.proof(identity, header, Disclosure::Content)).await?;
+        let files = gateway.store.files();
+        files.put(&mail.proof_file(), proof.to_bytes()).await?;
+        let sealed = files.read(&mail.sealed_file()).await?;
+        // It may have bounced since this began.
+        let detail = gateway.store.mail(&mail.id).await?.map_or_else(String::new, |mail| mail.detail);
+        let ended = Mail { stage: stage(report.verdict, &detail), ..mail.clone() };
+        match certificate::write(gateway, &ended, proof, sealed).await? {
+            Ok(certificate) => {
+                files.put(&mail.certificate_file(), certificate).await?;
+            }
+            // The proof is what counts, and the sender is waiting.
+            Err(error) => tracing::error!(mail = mail.id, %error, "there is no certificate.pdf"),
+        }
+        if files.are_far() {
+            files.remove(&mail.header_file()).await?;
+        }
+        Ok(Progress::Reached { stage: ended.stage, at: Some(report.time) })
+    }
+}
+
+/// The end that a verdict means. `detail` says why the mail could not be delivered, if it could not.
+const fn stage(verdict: Verdict, detail: &str) -> Stage {
+    match verdict {
+        Verdict::Released => Stage::Accepted,
+        Verdict::Refused => Stage::Refused,
+        Verdict::Expired => Stage::Expired,
+        Verdict::Withdrawn if detail.is_empty() => Stage::Withdrawn,
+        Verdict::Withdrawn => Stage::Undeliverable,
+    }
+}
+
+/// The sealed mail's header. Where files lie far away, it is kept in one of its own while the mail is followed: the mail may be long.
+async fn header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMail> {
+    let (files, name) = (gateway.store.files(), mail.header_file());
+    if files.are_far()
+        && let Some(header) = files.read(&name).await?
+    {
+        return SealedMail::read_header(header).context(name);
+    }
+    let sealed = files.read(&mail.sealed_file()).await?;
+    let sealed = sealed.with_context(|| format!("the file {} is missing", mail.sealed_file()))?;
+    let header = SealedMail::read_header(BufReader::new(sealed)).with_context(|| mail.sealed_file())?;
+    if files.are_far() {
+        files.put(&name, header.header()).await?;
+    }
+    Ok(header)
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn what_never_arrived_is_undeliverable() {
+        assert_eq!(stage(Verdict::Withdrawn, ""), Stage::Withdrawn);
+        assert_eq!(stage(Verdict::Withdrawn, "550 no such user"), Stage::Undeliverable);
+        // Who has accepted has the mail, whatever a mail server says.
+        assert_eq!(stage(Verdict::Released, "550 no such user"), Stage::Accepted);
+    }
+}

@@ -1,0 +1,49 @@
+//! Leases and backoff.
+
+use crate::queue::*;
+use crate::testing::Provider;
+
+#[test]
+fn pauses_grow_up_to_an_hour() {
+    let pause = |tries| after(Timestamp::EPOCH, tries).seconds();
+    assert_eq!([1, 2, 3, 10].map(pause), [5, 10, 20, 2560]);
+    assert_eq!([11, 64, 65, u32::MAX].map(pause), [3600; 4]);
+}
+
+#[tokio::test]
+async fn a_task_is_kept_while_it_lasts() {
+    let provider = Provider::new();
+    let store = provider.gateway().await.store.clone();
+    store.hurry(&Task::Follow { mail: "1".to_owned() }).await.unwrap();
+    let later = fairpost::now().plus(LEASE);
+    let taken = store.take_tasks(fairpost::now(), 9).await.unwrap();
+    store.renew(&taken[0], later).await.unwrap();
+    assert_eq!(store.take_tasks(later.plus(Span::from_seconds(1)), 9).await.unwrap(), []);
+    // Its gateway has died.
+    assert_eq!(store.take_tasks(later.plus(LEASE), 9).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn what_was_hurried_meanwhile_comes_again() {
+    let (provider, now) = (Provider::new(), fairpost::now());
+    let store = provider.gateway().await.store.clone();
+    let task = Task::Follow { mail: "1".to_owned() };
+    store.hurry(&task).await.unwrap();
+    let later = now.plus(LONGEST);
+    for (is_hurried, comes) in [(true, 1), (false, 0)] {
+        let taken = store.take_tasks(fairpost::now(), 9).await.unwrap();
+        if is_hurried {
+            store.hurry(&task).await.unwrap();
+        }
+        store.put_back(&taken[0], later, false).await.unwrap();
+        let again = store.take_tasks(fairpost::now(), 9).await.unwrap();
+        assert_eq!(again.len(), comes);
+        store.hurry(&task).await.unwrap();
+    }
+    // Only failures in a row make the pauses grow.
+    for (is_failed, tries) in [(true, 1), (true, 2), (false, 3), (true, 1)] {
+        let taken = store.take_tasks(fairpost::now(), 9).await.unwrap();
+        assert_eq!(taken[0].tries, tries);
+        store.put_back(&taken[0], now, is_failed).await.unwrap();
+    }
+}

@@ -1,0 +1,17 @@
+//! Withdraws a mail, for its sender or because it could not be delivered.
+
+use super::poll::Question;
+use crate::Gateway;
+use crate::model::{Mail, Progress};
+
+/// Withdraws the mail if it is still undecided, and brings it to the end that stands then.
+pub(super) async fn withdraw(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+    if mail.stage.is_end() {
+        return Ok(Progress::Done);
+    }
+    let question = Question::open(gateway, &mail).await?;
+    let Question { cluster, identity, header } = &question;
+    // If another verdict stands, that is the mail's end.
+    Box::pin(cluster.client.withdraw(identity, header)).await?;
+    question.settle(gateway, &mail).await
+}

@@ -1,0 +1,320 @@
+//! One connection to Postfix: SMTP (RFC 5321), with pipelining, SIZE, 8BITMIME and SMTPUTF8 where they are offered.
+
+use std::io::{self, Read as _, Seek as _};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use smtp_proto::response::parser::ResponseReceiver;
+use smtp_proto::{EXT_8BIT_MIME, EXT_PIPELINING, EXT_SIZE, EXT_SMTP_UTF8, EhloResponse, Response};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::Error;
+use crate::files::Content;
+
+/// So much of a mail is sent at a time.
+const CHUNK: usize = 64 << 10;
+/// The commands before a mail's content, with the first digit of the reply that accepts each.
+const STEPS: [(Step, u16); 3] = [(Step::Sender, 2), (Step::Recipient, 2), (Step::Data, 3)];
+/// The longest answer that is read.
+const MAX_ANSWER: usize = 64 << 10;
+
+/// A mail in its envelope.
+#[derive(Debug)]
+pub(crate) struct Letter {
+    /// Empty for mails to which nobody is to answer.
+    pub(crate) from: String,
+    pub(crate) to: String,
+    /// Addresses or header have letters beyond ASCII (RFC 6531).
+    pub(crate) is_utf8: bool,
+    pub(crate) mail: Content,
+}
+
+/// What a reply answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Sender,
+    Recipient,
+    Data,
+    Content,
+}
+
+/// Why a mail was not taken.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The server has refused it.
+    Refused(Step, Response<String>),
+    /// The connection broke before the mail's end was sent: the server does not have it.
+    Early(io::Error),
+    /// It broke after that: the server may have it.
+    Late(io::Error),
+}
+
+/// A connection that has greeted.
+#[derive(Debug)]
+pub(super) struct Connection {
+    stream: BufReader<TcpStream>,
+    features: EhloResponse<String>,
+    patience: Duration,
+}
+
+impl Connection {
+    pub(super) async fn open(address: SocketAddr, patience: Duration) -> Result<Self, Error> {
+        let name = |error| Error::Temporary(format!("Postfix at {address}: {error}"));
+        Self::greet(address, patience).await.map_err(name)
+    }
+
+    async fn greet(address: SocketAddr, patience: Duration) -> io::Result<Self> {
+        let stream = timeout(patience, TcpStream::connect(address)).await??;
+        stream.set_nodelay(true)?;
+        let own = match stream.local_addr()?.ip() {
+            IpAddr::V4(ip) => format!("[{ip}]"),
+            IpAddr::V6(ip) => format!("[IPv6:{ip}]"),
+        };
+        let (stream, features) = (BufReader::new(stream), EhloResponse::default());
+        let mut connection = Self { stream, features, patience };
+        let greeting = connection.answer().await?;
+        if greeting.code != 220 {
+            return Err(io::Error::other(shown(&greeting)));
+        }
+        connection.write(format!("EHLO {own}\r\n").as_bytes()).await?;
+        let answer = connection.read().await?;
+        connection.features =
+            EhloResponse::parse(&mut answer.iter()).map_err(|error| io::Error::other(error.to_string()))?;
+        Ok(connection)
+    }
+
+    /// Hands a mail over. After an error the connection is good for nothing more.
+    pub(super) async fn send(&mut self, letter: &mut Letter) -> Result<(), Failure> {
+        let commands = self.commands(letter).map_err(Failure::Early)?;
+        if self.features.has_capability(EXT_PIPELINING) {
+            self.write(commands.concat().as_bytes()).await.map_err(Failure::Early)?;
+            for (step, class) in STEPS {
+                self.expect(step, class).await?;
+            }
+        } else {
+            for (command, (step, class)) in commands.iter().zip(STEPS) {
+                self.write(command.as_bytes()).await.map_err(Failure::Early)?;
+                self.expect(step, class).await?;
+            }
+        }
+        self.content(&mut letter.mail).await.map_err(Failure::Early)?;
+        self.write(b".\r\n").await.map_err(Failure::Late)?;
+        match self.answer().await {
+            Ok(answer) if answer.code / 100 == 2 => Ok(()),
+            Ok(answer) => Err(Failure::Refused(Step::Content, answer)),
+            Err(error) => Err(Failure::Late(error)),
+        }
+    }
+
+    fn commands(&self, letter: &mut Letter) -> io::Result<[String; 3]> {
+        let mut parameters = String::new();
+        if self.features.has_capability(EXT_SIZE) {
+            parameters.push_str(&format!(" SIZE={}", letter.mail.size()?));
+        }
+        if self.features.has_capability(EXT_8BIT_MIME) && has_8bit(&mut letter.mail)? {
+            parameters.push_str(" BODY=8BITMIME");
+        }
+        if letter.is_utf8 && self.features.has_capability(EXT_SMTP_UTF8) {
+            parameters.push_str(" SMTPUTF8");
+        }
+        let from = format!("MAIL FROM:<{}>{parameters}\r\n", path(&letter.from));
+        Ok([from, format!("RCPT TO:<{}>\r\n", path(&letter.to)), "DATA\r\n".to_owned()])
+    }
+
+    /// Sends the mail's lines. The last one has its end.
+    async fn content(&mut self, mail: &mut Content) -> io::Result<()> {
+        mail.rewind()?;
+        let (mut chunk, mut lines) = (vec![0; CHUNK], Lines::default());
+        loop {
+            let length = mail.read(&mut chunk)?;
+            if length == 0 {
+                return self.write(lines.end()).await;
+            }
+            let text = lines.encode(chunk.get(..length).unwrap_or_default());
+            self.write(&text).await?;
+        }
+    }
+
+    /// The answer to a command before the mail.
+    async fn expect(&mut self, step: Step, class: u16) -> Result<(), Failure> {
+        match self.answer().await {
+            Ok(answer) if answer.code / 100 == class => Ok(()),
+            Ok(answer) if answer.code == 421 => Err(Failure::Early(io::Error::other(shown(&answer)))),
+            Ok(answer) => Err(Failure::Refused(step, answer)),
+            Err(error) => Err(Failure::Early(error)),
+        }
+    }
+
+    async fn answer(&mut self) -> io::Result<Response<String>> {
+        let answer = self.read().await?;
+        let parsed = ResponseReceiver::default().parse(&mut answer.iter());
+        parsed.map_err(|error| io::Error::other(error.to_string()))
+    }
+
+    /// One answer, with all its lines.
+    async fn read(&mut self) -> io::Result<Vec<u8>> {
+        let reading = async {
+            let mut answer = Vec::new();
+            loop {
+                let start = answer.len();
+                let room = MAX_ANSWER.saturating_sub(start) as u64;
+                (&mut self.stream).take(room).read_until(b'\n', &mut answer).await?;
+                let line = answer.get(start..).unwrap_or_default();
+                if !line.ends_with(b"\n") {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+                if line.get(3) != Some(&b'-') {
+                    return Ok(answer);
+                }
+            }
+        };
+        timeout(self.patience, reading).await?
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        timeout(self.patience, self.stream.write_all(bytes)).await?
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(_, answer) if answer.code / 100 != 5 => Self::Temporary(shown(&answer)),
+            Failure::Refused(step, answer) if is_about_mail(step, &answer) => Self::Permanent(shown(&answer)),
+            Failure::Refused(_, answer) => {
+                crate::metrics::relay_refused();
+                Self::Temporary(shown(&answer))
+            }
+            Failure::Early(error) | Failure::Late(error) => Self::Temporary(error.to_string()),
+        }
+    }
+}
+
+/// Whether a 5xx reply is about this mail or its recipient. All others are about the gateway, and end when the
+/// operator has fixed Postfix: it reports a refused client, HELO or sender at RCPT (`smtpd_delay_reject`).
+fn is_about_mail(step: Step, answer: &Response<String>) -> bool {
+    // RFC 3463 §3: no such mailbox or domain, bad syntax, moved, null MX; mailbox status; non-ASCII address.
+    let is_about_recipient = || match answer.esc {
+        [5, 1, 1 | 2 | 3 | 4 | 6 | 10] | [5, 2, _] | [5, 6, 7] => true,
+        [0, ..] | [5, 0, 0] => {
+            let words = answer.message.to_ascii_lowercase();
+            answer.code != 554
+                && !["relay", "denied", "authenticat", "sender"].iter().any(|word| words.contains(word))
+        }
+        _ => false,
+    };
+    let is_about_size = answer.code == 552 || answer.esc == [5, 3, 4];
+    answer.code / 10 == 55
+        && match step {
+            Step::Sender | Step::Data => is_about_size,
+            Step::Recipient => is_about_size || is_about_recipient(),
+            Step::Content => true,
+        }
+}
+
+/// An answer in one line.
+fn shown(answer: &Response<String>) -> String {
+    let [class, subject, detail] = answer.esc;
+    let status = if class == 0 { String::new() } else { format!("{class}.{subject}.{detail} ") };
+    let words: Vec<&str> = answer.message.split_whitespace().collect();
+    format!("{} {status}{}", answer.code, words.join(" "))
+}
+
+fn has_8bit(mail: &mut Content) -> io::Result<bool> {
+    mail.rewind()?;
+    let mut chunk = vec![0; CHUNK];
+    loop {
+        let length = mail.read(&mut chunk)?;
+        let part = chunk.get(..length).unwrap_or_default();
+        if length == 0 || !part.is_ascii() {
+            return Ok(length > 0);
+        }
+    }
+}
+
+/// An address as it stands in a command: in quotes where it needs them (RFC 5321 §4.1.2). Nothing in it ends the command.
+fn path(address: &str) -> String {
+    let address: String = address.chars().filter(|char| !char.is_control()).collect();
+    let Some((local, domain)) = address.rsplit_once('@') else { return String::new() };
+    let is_plain = |char: char| {
+        !char.is_ascii() || char.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~.".contains(char)
+    };
+    let domain: String =
+        domain.chars().filter(|char| !char.is_whitespace() && !"<>".contains(*char)).collect();
+    if !local.is_empty() && local.chars().all(is_plain) {
+        return format!("{local}@{domain}");
+    }
+    let quoted = local.replace('\\', "\\\\").replace('"', "\\\"");
+    format!("\"{quoted}\"@{domain}")
+}
+
+/// Lines as they are sent: with CR LF at their ends, and one more dot where they begin with one (RFC 5321 §4.5.2).
+#[derive(Default)]
+struct Lines {
+    /// The last byte; none at the start.
+    last: Option<u8>,
+}
+
+impl Lines {
+    fn encode(&mut self, text: &[u8]) -> Vec<u8> {
+        let mut encoded = Vec::with_capacity(text.len() + text.len() / 32);
+        for line in text.split_inclusive(|byte| *byte == b'\n') {
+            if matches!(self.last, None | Some(b'\n')) && line.starts_with(b".") {
+                encoded.push(b'.');
+            }
+            match line.strip_suffix(b"\n") {
+                Some(text) => {
+                    encoded.extend(text);
+                    let is_whole = text.last().copied().or(self.last) == Some(b'\r');
+                    encoded.extend(if is_whole { &b"\n"[..] } else { b"\r\n" });
+                }
+                None => encoded.extend(line),
+            }
+            self.last = line.last().copied();
+        }
+        encoded
+    }
+
+    /// What the last line lacks.
+    const fn end(&self) -> &'static [u8] {
+        match self.last {
+            Some(b'\n') => b"",
+            Some(b'\r') => b"\n",
+            _ => b"\r\n",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_address_ends_its_command() {
+        for (address, written) in [
+            ("ben@example.net", "ben@example.net"),
+            ("ben+a/b=c@example.net", "ben+a/b=c@example.net"),
+            ("grüße@bücher.example", "grüße@bücher.example"),
+            ("john \"doe@example.net", "\"john \\\"doe\"@example.net"),
+            ("a>\r\nDATA\r\n@example.net", "\"a>DATA\"@example.net"),
+            ("a@example.net> SIZE=1", "a@example.netSIZE=1"),
+            ("", ""),
+        ] {
+            assert_eq!(path(address), written);
+        }
+    }
+
+    #[test]
+    fn lines_are_the_same_however_cut() {
+        let text = b".a\n..b\r\n\r\r\n.\n\n.c";
+        let whole = Lines::default().encode(text);
+        assert_eq!(whole, b"..a\r\n...b\r\n\r\r\n..\r\n\r\n..c");
+        for cut in 0..text.len() {
+            let mut lines = Lines::default();
+            let (first, second) = text.split_at(cut);
+            assert_eq!([lines.encode(first), lines.encode(second)].concat(), whole);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Hands mails to Postfix over SMTP: sealed mails, receipts, and mails for customers.
+//!
+//! # Guarantees
+//!
+//! - A mail that Postfix took is not handed over again by [`Relay::send`]. If the gateway dies, or the connection breaks, in the moment of the
+//!   answer, the mail comes again with the same Message-ID.
+//! - No address and no text adds a command or a line (`connection`).
+
+mod connection;
+mod cover;
+mod return_path;
+
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use fairpost::Address;
+
+use sha2::{Digest as _, Sha256};
+use tokio::sync::Semaphore;
+
+use crate::config::{Config, Relay as Settings};
+use crate::files::Content;
+use crate::metrics;
+use crate::model::Mail;
+pub(crate) use connection::Letter;
+use connection::{Connection, Failure};
+pub(crate) use cover::{pack, wording};
+pub use return_path::ReturnPath;
+
+/// The field with which a gateway marks what it has sealed, by its domain: such a mail is not to be sealed again.
+pub(crate) const MARK: &str = "Fairpost-Gateway";
+
+/// How long a connection is kept for the next mail. Postfix closes it after five minutes, and earlier when it has much to do.
+const KEPT: Duration = Duration::from_secs(30);
+
+/// Why Postfix has not taken a mail.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// It never will.
+    #[error("refused for good: {0}")]
+    Permanent(String),
+    /// It may later.
+    #[error("not taken: {0}")]
+    Temporary(String),
+}
+
+/// The way to Postfix.
+pub struct Relay {
+    address: SocketAddr,
+    timeout: Duration,
+    room: Semaphore,
+    /// Connections for the next mails, and since when they have nothing to do.
+    idle: Mutex<Vec<(Connection, Instant)>>,
+}
+
+impl Relay {
+    /// The way for what the gateway sends. Connects when it is used.
+    pub fn new(settings: &Settings) -> Self {
+        Self::to(settings.address, settings)
+    }
+
+    /// The way back for incoming mail.
+    pub fn for_inbound(settings: &Settings) -> Self {
+        Self::to(settings.inbound_address, settings)
+    }
+
+    fn to(address: SocketAddr, settings: &Settings) -> Self {
+        Self {
+            address,
+            timeout: Duration::from_secs(settings.timeout_seconds),
+            room: Semaphore::new(settings.connections.max(1)),
+            idle: Mutex::default(),
+        }
+    }
+
+    /// Hands a mail over, with lines that end as they may (LF or CR LF). `from` is the envelope's sender: none for mails to which nobody
+    /// is to answer. When this returns `Ok`, Postfix has it in its queue.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Permanent`] when Postfix refuses this mail or its recipient permanently, else [`Error::Temporary`].
+    pub async fn send(
+        &self,
+        from: Option<&str>,
+        to: &Address,
+        mail: impl Into<Content>,
+    ) -> Result<(), Error> {
+        let from = from.unwrap_or_default().to_owned();
+        self.hand_over(Letter { from, to: to.to_string(), is_utf8: false, mail: mail.into() }).await
+    }
+
+    /// The same with an envelope as some other server wrote it.
+    pub(crate) async fn hand_over(&self, mut letter: Letter) -> Result<(), Error> {
+        let began = Instant::now();
+        let handed = match self.room.acquire().await {
+            Ok(_place) => self.attempt(&mut letter).await,
+            Err(error) => Err(Error::Temporary(error.to_string())),
+        };
+        metrics::relayed(began.elapsed(), handed.is_ok());
+        handed
+    }
+
+    async fn attempt(&self, letter: &mut Letter) -> Result<(), Error> {
+        // Postfix may have closed it meanwhile. As long as the mail's end was not sent, another connection may be tried.
+        if let Some(mut connection) = self.idle() {
+            match connection.send(letter).await {
+                Err(Failure::Early(_)) => {}
+                ended => return self.conclude(connection, ended),
+            }
+        }
+        let mut connection = Connection::open(self.address, self.timeout).await?;
+        let ended = connection.send(letter).await;
+        self.conclude(connection, ended)
+    }
+
+    /// A connection that is still good is kept. After a refusal it may be in the middle of a mail.
+    fn conclude(&self, connection: Connection, ended: Result<(), Failure>) -> Result<(), Error> {
+        ended?;
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push((connection, Instant::now()));
+        Ok(())
+    }
+
+    fn idle(&self) -> Option<Connection> {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.retain(|(_, since)| since.elapsed() < KEPT);
+        idle.pop().map(|(connection, _)| connection)
+    }
+}
+
+/// The Message-ID, without its brackets, of the mail that carries a sealed part. It is always the same, and does not tell the address for
+/// bounces: whoever answers to all shows it around.
+pub fn message_id(config: &Config, mail: &Mail) -> String {
+    let digest = hex::encode(Sha256::digest(format!("Message-ID of {}", mail.id)));
+    format!("{}@{}", digest.get(..32).unwrap_or_default(), config.domain)
+}
+
+/// The address of a recipient's page.
+pub fn page(config: &Config, link: &str) -> Option<String> {
+    let url = config.relay.pickup_url.as_ref().or(config.pickup.as_ref().map(|pickup| &pickup.url))?;
+    Some(format!("{}/m/{link}", url.trim_end_matches('/')))
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

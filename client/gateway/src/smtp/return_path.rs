@@ -1,0 +1,38 @@
+//! The envelope senders of the gateway's mails. A bounce says by its recipient what it is about, whatever the servers
+//! on the way have made of its text.
+
+use crate::config::Config;
+
+/// What a bounce to an address of the gateway's domain is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReturnPath {
+    /// `bounce+ID@`: the invitation to the mail with this id.
+    Invitation(String),
+    /// `code+ID@`: the mail with a code.
+    Code(String),
+    /// `bounce@`: an opened mail that its recipient had delivered to his mailbox. It stays readable on its page.
+    OpenedMail,
+}
+
+impl ReturnPath {
+    /// The address.
+    pub fn address(&self, config: &Config) -> String {
+        match self {
+            Self::Invitation(id) => format!("bounce+{id}@{}", config.domain),
+            Self::Code(id) => format!("code+{id}@{}", config.domain),
+            Self::OpenedMail => format!("bounce@{}", config.domain),
+        }
+    }
+
+    /// Reads an address, in any letter case.
+    pub fn parse(config: &Config, address: &str) -> Option<Self> {
+        let address = address.to_ascii_lowercase();
+        let local = address.strip_suffix(&config.domain.to_ascii_lowercase())?.strip_suffix('@')?;
+        let is_id = |id: &str| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        match local.split_once('+') {
+            Some(("bounce", id)) if is_id(id) => Some(Self::Invitation(id.to_owned())),
+            Some(("code", id)) if is_id(id) => Some(Self::Code(id.to_owned())),
+            _ => (local == "bounce").then_some(Self::OpenedMail),
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Against a server that answers as each test wants it.
+
+use std::sync::Arc;
+
+use fairpost::spool::Spool;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+use super::*;
+use crate::Gateway;
+use crate::certify::{Original, certify};
+use crate::i18n::Language;
+use crate::model::Stage;
+use crate::queue;
+use crate::testing::Provider;
+
+/// What a server has heard.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Heard {
+    Connection,
+    Command(String),
+    /// A mail, as it was sent, with its last dot.
+    Mail(String),
+}
+
+/// Answers a command, or a mail's end (`.`); none: closes the connection.
+type Script = dyn Fn(&str) -> Option<&'static str> + Send + Sync;
+
+async fn server(
+    script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
+) -> (Relay, UnboundedReceiver<Heard>) {
+    let (address, hearing) = serve(script).await;
+    (Relay::new(&Settings { address, ..Settings::default() }), hearing)
+}
+
+/// Serves one connection after the other.
+pub(crate) async fn serve(
+    script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
+) -> (SocketAddr, UnboundedReceiver<Heard>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let (heard, hearing) = unbounded_channel();
+    let script: Arc<Script> = Arc::new(script);
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let mut stream = BufReader::new(stream);
+            let _ = heard.send(Heard::Connection);
+            let mut answer = script("").map(str::to_owned);
+            while let Some(said) = answer {
+                stream.write_all(said.as_bytes()).await.unwrap();
+                let mut line = String::new();
+                if stream.read_line(&mut line).await.unwrap_or(0) == 0 {
+                    break;
+                }
+                answer = script(line.trim_end()).map(str::to_owned);
+                if line != "DATA\r\n" || !answer.as_ref().is_some_and(|answer| answer.starts_with("354")) {
+                    let _ = heard.send(Heard::Command(line.trim_end().to_owned()));
+                    continue;
+                }
+                stream.write_all(answer.unwrap().as_bytes()).await.unwrap();
+                let mut mail = String::new();
+                while !mail.ends_with("\r\n.\r\n")
+                    && mail != ".\r\n"
+                    && stream.read_line(&mut mail).await.unwrap_or(0) > 0
+                {}
+                let _ = heard.send(Heard::Mail(mail));
+                answer = script(".").map(str::to_owned);
+            }
+        }
+    });
+    (address, hearing)
+}
+
+const EHLO: &str = "250-mx.example.org\r\n250-PIPELINING\r\n250-SIZE 25000000\r\n250 8BITMIME\r\n";
+
+/// As a server that takes all.
+pub(crate) fn willing(command: &str) -> Option<&'static str> {
+    Some(match command {
+        "" => "220-mx.example.org ESMTP\r\n220 welcome\r\n",
+        "DATA" => "354 go on\r\n",
+        "." => "250 2.0.0 Ok: queued as 4abc\r\n",
+        command if command.starts_with("EHLO") => EHLO,
+        _ => "250 2.1.0 Ok\r\n",
+    })
+}
+
+fn mail(text: &str) -> Spool {
+    Spool::of(text.as_bytes()).unwrap()
+}
+
+fn ben() -> Address {
+    Address::parse("ben@example.net").unwrap()
+}
+
+#[tokio::test]
+async fn mails_arrive_line_by_line() {
+    let (relay, mut heard) = server(willing).await;
+    let text = "Subject: dots\n\n.\r\n..\nno\rend\n.last \u{fc}";
+    relay.send(Some("bounce+1@certified.example.org"), &ben(), mail(text)).await.unwrap();
+    // The second mail takes the same connection.
+    relay.send(None, &ben(), mail(".\r\n")).await.unwrap();
+    let command = |text: &str| Heard::Command(text.to_owned());
+    for expected in [
+        Heard::Connection,
+        command("EHLO [127.0.0.1]"),
+        command("MAIL FROM:<bounce+1@certified.example.org> SIZE=36 BODY=8BITMIME"),
+        command("RCPT TO:<ben@example.net>"),
+        Heard::Mail("Subject: dots\r\n\r\n..\r\n...\r\nno\rend\r\n..last \u{fc}\r\n.\r\n".to_owned()),
+        command("MAIL FROM:<> SIZE=3"),
+        command("RCPT TO:<ben@example.net>"),
+        Heard::Mail("..\r\n.\r\n".to_owned()),
+    ] {
+        assert_eq!(heard.recv().await.unwrap(), expected);
+    }
+}
+
+#[tokio::test]
+async fn refusals_keep_the_servers_words() {
+    let full = |command: &str| match command {
+        command if command.starts_with("RCPT") => {
+            Some("550-5.1.1 <ben@example.net>: nobody\r\n550 5.1.1 of this name\r\n")
+        }
+        "DATA" => Some("554 5.5.1 Error: no valid recipients\r\n"),
+        other => willing(other),
+    };
+    let (relay, _heard) = server(full).await;
+    let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
+    assert!(
+        matches!(&error, Error::Permanent(words) if words.starts_with("550 5.1.1 <ben@example.net>: nobody")),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn troubles_of_the_server_are_temporary() {
+    for (command, answer) in [
+        ("", "421 4.3.2 busy\r\n"),
+        ("MAIL", "530 5.7.0 Must issue a STARTTLS command first\r\n"),
+        ("RCPT", "450 4.2.0 greylisted\r\n"),
+        (".", "452 4.3.1 Insufficient system storage\r\n"),
+    ] {
+        let (relay, _heard) = server(move |heard| {
+            let is_meant = if command.is_empty() { heard.is_empty() } else { heard.starts_with(command) };
+            if is_meant { Some(answer) } else { willing(heard) }
+        })
+        .await;
+        let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
+        assert!(matches!(&error, Error::Temporary(words) if words.contains(answer.trim_end())), "{error}");
+    }
+    let nobody = Settings { address: "127.0.0.1:1".parse().unwrap(), ..Settings::default() };
+    let error = Relay::new(&nobody).send(None, &ben(), mail("a\n")).await.unwrap_err();
+    assert!(matches!(error, Error::Temporary(_)), "{error}");
+}
+
+#[tokio::test]
+async fn a_closed_connection_is_replaced_once() {
+    let (relay, mut heard) = server(|command| match command {
+        command if command.starts_with("MAIL FROM:<again") => None,
+        other => willing(other),
+    })
+    .await;
+    relay.send(None, &ben(), mail("a\n")).await.unwrap();
+    let error = relay.send(Some("again@example.org"), &ben(), mail("a\n")).await.unwrap_err();
+    assert!(matches!(error, Error::Temporary(_)), "{error}");
+    drop(relay);
+    let mut connections = 0;
+    while let Ok(event) = heard.try_recv() {
+        connections += usize::from(event == Heard::Connection);
+    }
+    assert_eq!(connections, 2);
+}
+
+#[tokio::test]
+async fn a_lost_last_answer_sends_nothing_twice() {
+    let (relay, mut heard) = server(|command| if command == "." { None } else { willing(command) }).await;
+    let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
+    assert!(matches!(error, Error::Temporary(_)), "{error}");
+    let mut mails = 0;
+    while let Ok(event) = heard.try_recv() {
+        mails += usize::from(matches!(event, Heard::Mail(_)));
+    }
+    assert_eq!(mails, 1);
+}
+
+/// A directory in which nobody has a card, as the configuration names it: so no other is asked.
+pub(crate) async fn no_cards() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move { axum::serve(listener, axum::Router::new()).await });
+    format!("[cards]\ndirectories = {{ 'example.net' = 'http://{address}' }}\n")
+}
+
+/// Has Anna's mail to Ben certified, and does what is to be done, until it stands as it is wanted.
+async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provider, Arc<Gateway>, Mail) {
+    let provider = Provider::new();
+    let more = format!(
+        "{}[relay]\naddress = '{address}'\npickup_url = 'https://pickup.example.org/'\n[submission]\nlisten = '127.0.0.1:0'",
+        no_cards().await
+    );
+    let gateway = Gateway::open(provider.config(&more)).await.unwrap();
+    let working = tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
+    let original = Original {
+        sender: Address::parse("anna@example.org").unwrap(),
+        recipient: ben(),
+        mail: mail("From: anna@example.org\r\nSubject: Secret\r\n\r\nHello\r\n"),
+        language: Some(Language::German),
+        lifetime: None,
+        key: None,
+        max_bytes: None,
+    };
+    let mut sent = certify(&gateway, original).await.unwrap();
+    while !is_done(&sent) {
+        tokio::task::yield_now().await;
+        sent = gateway.store.mail(&sent.id).await.unwrap().unwrap();
+    }
+    working.abort();
+    (provider, gateway, sent)
+}
+
+#[tokio::test]
+async fn a_sealed_mail_leads_to_its_page() {
+    let (address, mut heard) = serve(willing).await;
+    let (_provider, gateway, sent) = deliver(address, |mail| mail.stage == Stage::Sent).await;
+    let link = gateway.store.delivery_by_exchange(&sent.exchange).await.unwrap().unwrap().link;
+    let (mut from, mut text) = (String::new(), String::new());
+    while let Ok(event) = heard.try_recv() {
+        match event {
+            Heard::Command(command) if command.starts_with("MAIL") => from = command,
+            Heard::Mail(mail) if mail.contains("message.fairpost") => text = mail,
+            _ => {}
+        }
+    }
+    assert!(
+        from.starts_with(&format!("MAIL FROM:<bounce+{}@certified.example.org> SIZE=", sent.id)),
+        "{from}"
+    );
+    let parsed = mail_parser::MessageParser::new().parse(&text).unwrap();
+    assert_eq!(parsed.subject(), Some("Einschreiben von anna@example.org"));
+    assert_eq!(parsed.message_id(), Some(message_id(&gateway.config, &sent).as_str()));
+    assert_eq!(parsed.header_raw(MARK).map(str::trim), Some("certified.example.org"));
+    let page = format!("https://pickup.example.org/m/{link}");
+    assert!(parsed.body_text(0).unwrap().contains(&page));
+    assert!(parsed.body_html(0).unwrap().contains(&format!("<a href=\"{page}\">{page}</a>")));
+    assert!(!text.contains("Secret") && !text.contains(&sent.id), "{text}");
+}
+
+#[tokio::test]
+async fn what_postfix_never_takes_is_called_off() {
+    let (address, _heard) = serve(|command| match command {
+        "." => Some("552 5.3.4 Message size exceeds fixed limit\r\n"),
+        other => willing(other),
+    })
+    .await;
+    let (_, _, sent) = deliver(address, |mail| !mail.detail.is_empty()).await;
+    assert_eq!(sent.detail, "552 5.3.4 Message size exceeds fixed limit");
+}
+
+#[tokio::test]
+async fn refusals_of_the_gateway_are_temporary() {
+    for (command, answer, is_permanent) in [
+        ("MAIL", "554 5.7.1 Client host rejected\r\n", false),
+        ("MAIL", "553 sender not allowed\r\n", false),
+        ("MAIL", "552 5.3.4 Message size exceeds fixed limit\r\n", true),
+        ("RCPT", "554 5.7.1 <ben@example.net>: Relay access denied\r\n", false),
+        ("RCPT", "550 5.1.8 <bounce@example.org>: Sender address rejected: Domain not found\r\n", false),
+        ("RCPT", "550 5.1.0 <bounce@example.org>: Sender address rejected: User unknown\r\n", false),
+        ("RCPT", "550 relaying not permitted\r\n", false),
+        ("RCPT", "550 no such user\r\n", true),
+        ("RCPT", "556 5.1.10 Recipient address rejected: Domain does not accept mail\r\n", true),
+        ("DATA", "554 5.7.1 Data command rejected\r\n", false),
+        (".", "550 5.7.1 message content rejected\r\n", true),
+    ] {
+        let (relay, _heard) =
+            server(move |heard| if heard.starts_with(command) { Some(answer) } else { willing(heard) }).await;
+        let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
+        assert_eq!(matches!(error, Error::Permanent(_)), is_permanent, "{command}: {error}");
+    }
+}
+
+#[test]
+fn reports_are_known_by_their_address() {
+    let config = Provider::new().config("");
+    let id = "0123456789abcdef0123456789abcdef".to_owned();
+    for path in [ReturnPath::Invitation(id.clone()), ReturnPath::Code(id.clone()), ReturnPath::OpenedMail] {
+        assert_eq!(ReturnPath::parse(&config, &path.address(&config).to_uppercase()), Some(path));
+    }
+    let elsewhere = format!("bounce+{id}@example.org");
+    for other in [&elsewhere, "bounce+1@certified.example.org", "é@certified.example.org", "", "@"] {
+        assert_eq!(ReturnPath::parse(&config, other), None, "{other}");
+    }
+}

@@ -1,0 +1,64 @@
+//! API keys, by the hash of their secret.
+
+use fairpost::Timestamp;
+use sqlx::Row as _;
+use sqlx::any::AnyRow;
+
+use super::{Database, Result, address, millis, time};
+use crate::model::{Key, Owner};
+
+impl Database {
+    pub(crate) async fn add_api_key(&self, key: &Key, hash: &str) -> Result<()> {
+        let query =
+            "INSERT INTO api_keys (id, hash, owner, name, created, used) VALUES ($1, $2, $3, $4, $5, 0)";
+        let query = sqlx::query(query).bind(&key.id).bind(hash).bind(key.owner.to_string());
+        self.execute(query.bind(&key.name).bind(millis(key.created))).await.map(drop)
+    }
+
+    /// All API keys, the oldest first.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn api_keys(&self) -> Result<Vec<Key>> {
+        self.fetch_all(sqlx::query("SELECT * FROM api_keys ORDER BY created, id"))
+            .await?
+            .iter()
+            .map(from_row)
+            .collect()
+    }
+
+    /// Removes the API key with this id. Returns `false` if there is none.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn remove_api_key(&self, id: &str) -> Result<bool> {
+        Ok(self.execute(sqlx::query("DELETE FROM api_keys WHERE id = $1").bind(id)).await? > 0)
+    }
+
+    pub(crate) async fn api_key(&self, hash: &str) -> Result<Option<Key>> {
+        let query = sqlx::query("SELECT * FROM api_keys WHERE hash = $1").bind(hash);
+        self.fetch_optional(query).await?.as_ref().map(from_row).transpose()
+    }
+
+    pub(crate) async fn record_api_key_use(&self, id: &str, now: Timestamp) -> Result<()> {
+        let query = sqlx::query("UPDATE api_keys SET used = $2 WHERE id = $1").bind(id).bind(millis(now));
+        self.execute(query).await.map(drop)
+    }
+}
+
+fn from_row(row: &AnyRow) -> Result<Key> {
+    let (owner, used): (String, i64) = (row.try_get("owner")?, row.try_get("used")?);
+    Ok(Key {
+        id: row.try_get("id")?,
+        owner: if owner.contains('@') {
+            Owner::Address(address(row, "owner")?)
+        } else {
+            Owner::Domain(owner)
+        },
+        name: row.try_get("name")?,
+        created: time(row.try_get("created")?),
+        used: (used > 0).then(|| time(used)),
+    })
+}

@@ -1,0 +1,81 @@
+//! Requests that came with an `Idempotency-Key`, and their answers.
+
+use fairpost::{Span, Timestamp};
+use sqlx::Row as _;
+
+use super::{Result, Store, millis, time};
+
+/// How long a request is remembered.
+const KEPT: Span = Span::from_seconds(86_400);
+
+/// A request that was begun before.
+pub(crate) struct StoredRequest {
+    pub(crate) digest: String,
+    pub(crate) created: Timestamp,
+    /// Until when a gateway works on it.
+    pub(crate) lease: Timestamp,
+    pub(crate) answer: Option<Vec<u8>>,
+}
+
+impl Store {
+    pub(crate) async fn remove_old_requests(&self, now: Timestamp) -> Result<()> {
+        let before = millis(now) - millis(Timestamp::EPOCH.plus(KEPT));
+        let query = sqlx::query("DELETE FROM api_requests WHERE created < $1").bind(before);
+        self.database.execute(query).await.map(drop)
+    }
+
+    /// Adds a request. Returns `false` if one of this name exists.
+    pub(crate) async fn add_request(
+        &self,
+        name: &str,
+        digest: &str,
+        now: Timestamp,
+        lease: Timestamp,
+    ) -> Result<bool> {
+        let query = "INSERT INTO api_requests (name, request, created, lease) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
+        let query = sqlx::query(query).bind(name).bind(digest).bind(millis(now)).bind(millis(lease));
+        Ok(self.database.execute(query).await? > 0)
+    }
+
+    pub(crate) async fn request(&self, name: &str) -> Result<Option<StoredRequest>> {
+        let query = sqlx::query("SELECT * FROM api_requests WHERE name = $1").bind(name);
+        let Some(row) = self.database.fetch_optional(query).await? else { return Ok(None) };
+        let answer: Option<Vec<u8>> = row.try_get("answer")?;
+        Ok(Some(StoredRequest {
+            digest: row.try_get("request")?,
+            created: time(row.try_get("created")?),
+            lease: time(row.try_get("lease")?),
+            answer: answer.map(|answer| self.decrypt(&answer)).transpose()?,
+        }))
+    }
+
+    /// Takes over an unanswered request whose lease is still `before`. Returns `false` if another gateway has.
+    pub(crate) async fn lease_request(
+        &self,
+        name: &str,
+        before: Timestamp,
+        lease: Timestamp,
+    ) -> Result<bool> {
+        let query = "UPDATE api_requests SET lease = $3 WHERE name = $1 AND lease = $2 AND answer IS NULL";
+        let query = sqlx::query(query).bind(name).bind(millis(before)).bind(millis(lease));
+        Ok(self.database.execute(query).await? > 0)
+    }
+
+    pub(crate) async fn release_request(&self, name: &str) -> Result<()> {
+        let query = sqlx::query("UPDATE api_requests SET lease = 0 WHERE name = $1").bind(name);
+        self.database.execute(query).await.map(drop)
+    }
+
+    /// Stores the answer, encrypted: it may hold a subject or a webhook's secret.
+    pub(crate) async fn answer_request(&self, name: &str, answer: &[u8]) -> Result<()> {
+        let query = sqlx::query("UPDATE api_requests SET answer = $2 WHERE name = $1").bind(name);
+        self.database.execute(query.bind(self.encrypt(answer)?)).await.map(drop)
+    }
+
+    pub(crate) async fn remove_request(&self, name: &str) -> Result<()> {
+        self.database
+            .execute(sqlx::query("DELETE FROM api_requests WHERE name = $1").bind(name))
+            .await
+            .map(drop)
+    }
+}

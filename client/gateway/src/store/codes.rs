@@ -1,0 +1,94 @@
+//! The code of each link, and how many were sent and tried.
+
+use fairpost::Timestamp;
+use sqlx::Row as _;
+use sqlx::any::AnyRow;
+
+use super::{Result, Store, millis, time};
+
+/// What is known of one link's codes.
+#[derive(Clone, Debug)]
+pub(crate) struct CodeRecord {
+    /// The code, encrypted; empty if there is none.
+    pub(crate) code: Vec<u8>,
+    pub(crate) made: Timestamp,
+    /// The id in the return path of the code's mail.
+    pub(crate) return_id: String,
+    /// Whether that mail has bounced.
+    pub(crate) is_bounced: bool,
+    /// When the hour began for which `sent` counts.
+    pub(crate) counted_from: Timestamp,
+    pub(crate) sent: u32,
+    /// How many wrong codes were typed since the last right one or the last lockout.
+    pub(crate) wrong: u32,
+    pub(crate) closed_until: Timestamp,
+}
+
+impl Store {
+    pub(crate) async fn code_record(&self, link: &str) -> Result<Option<CodeRecord>> {
+        let query = sqlx::query("SELECT * FROM pickup_codes WHERE link = $1").bind(link);
+        self.database.fetch_optional(query).await?.as_ref().map(from_row).transpose()
+    }
+
+    /// Changes a link's record, or a new one, while no other gateway does. After an error nothing is written.
+    pub(crate) async fn change_code_record<T: Send + 'static>(
+        &self,
+        link: &str,
+        change: impl FnOnce(&mut CodeRecord) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let link = link.to_owned();
+        let changed = self.database.change(|connection| {
+            Box::pin(async move {
+                let insert = "INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) \
+                              VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT DO NOTHING";
+                sqlx::query(insert).bind(&link).bind(Vec::new()).execute(&mut *connection).await?;
+                // PostgreSQL locks a row for whoever updates it.
+                let lock = sqlx::query("UPDATE pickup_codes SET link = link WHERE link = $1 RETURNING *");
+                let mut record = from_row(&lock.bind(&link).fetch_one(&mut *connection).await?)?;
+                let changed = change(&mut record);
+                if changed.is_ok() {
+                    let update = "UPDATE pickup_codes SET code = $2, made = $3, counted_from = $4, sent = $5, \
+                                  wrong = $6, closed_until = $7, return_id = $8, bounced = $9 WHERE link = $1";
+                    let update = sqlx::query(update)
+                        .bind(&link)
+                        .bind(record.code)
+                        .bind(millis(record.made))
+                        .bind(millis(record.counted_from))
+                        .bind(i64::from(record.sent))
+                        .bind(i64::from(record.wrong))
+                        .bind(millis(record.closed_until))
+                        .bind(record.return_id)
+                        .bind(i64::from(record.is_bounced));
+                    update.execute(connection).await?;
+                }
+                Ok(changed)
+            })
+        });
+        changed.await?
+    }
+
+    /// Records that the mail with this return path has bounced. Returns `false` if its code is not the newest.
+    pub(crate) async fn mark_code_bounced(&self, return_id: &str) -> Result<bool> {
+        let query = sqlx::query("UPDATE pickup_codes SET bounced = 1 WHERE return_id = $1").bind(return_id);
+        Ok(self.database.execute(query).await? > 0)
+    }
+
+    pub(crate) async fn remove_old_codes(&self, before: Timestamp) -> Result<()> {
+        let query = sqlx::query("DELETE FROM pickup_codes WHERE made < $1 AND closed_until < $1");
+        self.database.execute(query.bind(millis(before))).await.map(drop)
+    }
+}
+
+fn from_row(row: &AnyRow) -> Result<CodeRecord> {
+    let number = |column| row.try_get(column).map(|number: i64| u32::try_from(number).unwrap_or(u32::MAX));
+    Ok(CodeRecord {
+        code: row.try_get("code")?,
+        made: time(row.try_get("made")?),
+        return_id: row.try_get("return_id")?,
+        is_bounced: number("bounced")? > 0,
+        counted_from: time(row.try_get("counted_from")?),
+        sent: number("sent")?,
+        wrong: number("wrong")?,
+        closed_until: time(row.try_get("closed_until")?),
+    })
+}

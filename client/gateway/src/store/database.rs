@@ -1,0 +1,238 @@
+//! Connections to SQLite or PostgreSQL. Every statement goes through here, so that none can wait forever.
+
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use futures::future::BoxFuture;
+use sqlx::any::{AnyArguments, AnyConnectOptions, AnyPoolOptions, AnyRow, install_default_drivers};
+use sqlx::{Any, AnyConnection, AnyPool, Executor as _, Transaction};
+use tokio::time::timeout;
+
+use super::commits::{Commits, IMMEDIATELY};
+use super::{Error, Result, schema};
+
+const MAX_CONNECTIONS: u32 = 16;
+/// How long PostgreSQL may take for an answer. After a fail-over the old connections often neither answer nor close.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for statements that read a whole table.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(900);
+/// PostgreSQL's SQLSTATE for a write on a standby, which is what a former primary becomes.
+const READ_ONLY_TRANSACTION: &str = "25006";
+
+pub(super) type Query<'q> = sqlx::query::Query<'q, Any, AnyArguments<'q>>;
+
+/// The gateway's database, without the key to its secrets. A clone is cheap.
+#[derive(Clone)]
+pub struct Database(Arc<Connections>);
+
+struct Connections {
+    pool: Mutex<Arc<AnyPool>>,
+    /// SQLite's only writer: queueing here is quicker than sleeping on the file lock.
+    sqlite: Option<(AnyPool, Commits)>,
+    timeout: Duration,
+}
+
+impl Database {
+    /// Opens the database, and creates or migrates its schema if that is needed.
+    ///
+    /// # Errors
+    ///
+    /// When it can't be reached or written, or has the schema of a newer version.
+    pub async fn open(address: &str) -> anyhow::Result<Self> {
+        let migrating = Self::connect(address, true, TIMEOUT).await?;
+        schema::migrate(&migrating, schema::CURRENT).await?;
+        // An SQLite connection caches the schema, and sqlx describes a row by the columns that a table had before.
+        migrating.close().await;
+        Self::connect(address, true, TIMEOUT).await
+    }
+
+    /// Opens the database read-only, with the schema that it has; none if no gateway has created it yet.
+    ///
+    /// # Errors
+    ///
+    /// When it can't be reached, or has the schema of a newer version.
+    pub async fn inspect(address: &str) -> anyhow::Result<Option<Self>> {
+        if let Some(path) = sqlite_path(address)
+            && !path.try_exists().with_context(|| path.display().to_string())?
+        {
+            return Ok(None);
+        }
+        let database = Self::connect(address, false, TIMEOUT).await?;
+        Ok((database.schema_version().await? > 0).then_some(database))
+    }
+
+    pub(super) async fn connect(address: &str, is_writable: bool, timeout: Duration) -> anyhow::Result<Self> {
+        install_default_drivers();
+        let path = sqlite_path(address);
+        if let Some(directory) = path.as_deref().and_then(Path::parent) {
+            std::fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
+        }
+        let is_sqlite = path.is_some();
+        let setup = match (is_sqlite, is_writable) {
+            // Without secure_delete, what was erased stays readable in free pages.
+            (true, true) => {
+                "PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
+                 PRAGMA secure_delete = ON"
+            }
+            (true, false) => "PRAGMA busy_timeout = 30000; PRAGMA query_only = ON",
+            (false, _) => "",
+        };
+        let options =
+            AnyPoolOptions::new().test_before_acquire(!is_sqlite).after_connect(move |connection, _| {
+                Box::pin(async move {
+                    if !setup.is_empty() {
+                        connection.execute(setup).await?;
+                    }
+                    Ok(())
+                })
+            });
+        // The address of a PostgreSQL server holds a password.
+        let name = if is_sqlite { address } else { "the PostgreSQL database" };
+        let connect = async |count| {
+            let options = options.clone().max_connections(count);
+            options.connect(address).await.with_context(|| format!("{name} can't be opened"))
+        };
+        let pool = Mutex::new(Arc::new(connect(MAX_CONNECTIONS).await?));
+        let writer = if is_sqlite { Some(connect(1).await?) } else { None };
+        let sqlite = writer.map(|writer| (writer.clone(), Commits::new(writer)));
+        Ok(Self(Arc::new(Connections { pool, sqlite, timeout })))
+    }
+
+    /// Asks whether it answers.
+    ///
+    /// # Errors
+    ///
+    /// When it does not.
+    pub async fn ping(&self) -> Result<()> {
+        self.fetch_optional(sqlx::query("SELECT 1 FROM tasks LIMIT 1")).await.map(drop)
+    }
+
+    /// Moves SQLite's write-ahead log into the database file and empties it. Returns whether that was complete: a
+    /// reader in another process can prevent it.
+    ///
+    /// # Errors
+    ///
+    /// When the file can't be written.
+    pub async fn checkpoint(&self) -> Result<bool> {
+        let Some((writer, _)) = &self.0.sqlite else { return Ok(true) };
+        let row = sqlx::query("PRAGMA wal_checkpoint(TRUNCATE)").fetch_one(writer).await?;
+        Ok(sqlx::Row::try_get::<i64, _>(&row, 0)? == 0)
+    }
+
+    /// Rewrites SQLite's file, so that nothing that an earlier version deleted is left in it.
+    pub(super) async fn vacuum(&self) -> Result<()> {
+        if let Some((writer, _)) = &self.0.sqlite {
+            writer.execute("VACUUM").await?;
+        }
+        self.checkpoint().await.map(drop)
+    }
+
+    pub(super) async fn close(&self) {
+        self.pool().close().await;
+        if let Some((writer, _)) = &self.0.sqlite {
+            writer.close().await;
+        }
+    }
+
+    pub(super) fn is_sqlite(&self) -> bool {
+        self.0.sqlite.is_some()
+    }
+
+    pub(crate) fn pool(&self) -> Arc<AnyPool> {
+        Arc::clone(&self.0.pool.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) async fn fetch_all(&self, query: Query<'_>) -> Result<Vec<AnyRow>> {
+        let pool = self.pool();
+        self.bounded(&pool, self.0.timeout, query.fetch_all(&*pool)).await
+    }
+
+    pub(super) async fn fetch_optional(&self, query: Query<'_>) -> Result<Option<AnyRow>> {
+        let pool = self.pool();
+        self.bounded(&pool, self.0.timeout, query.fetch_optional(&*pool)).await
+    }
+
+    /// Runs a statement that may read a whole table.
+    pub(super) async fn scan(&self, query: Query<'_>) -> Result<Vec<AnyRow>> {
+        let pool = self.pool();
+        self.bounded(&pool, SCAN_TIMEOUT, query.fetch_all(&*pool)).await
+    }
+
+    /// Runs a statement that writes, and returns the number of rows that it changed.
+    pub(super) async fn execute(&self, query: Query<'_>) -> Result<u64> {
+        let pool = self.pool();
+        let writer = self.0.sqlite.as_ref().map_or(&*pool, |(writer, _)| writer);
+        Ok(self.bounded(&pool, self.0.timeout, query.execute(writer)).await?.rows_affected())
+    }
+
+    /// Makes a change in a transaction, and returns once it is synced. Concurrent changes share the wait for the disk.
+    pub(super) async fn change<T: Send + 'static>(
+        &self,
+        change: impl for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        if let Some((_, commits)) = &self.0.sqlite {
+            return commits.make(change).await;
+        }
+        let pool = self.pool();
+        let work = async {
+            let mut transaction = pool.begin().await?;
+            let made = change(&mut transaction).await?;
+            transaction.commit().await?;
+            Ok(made)
+        };
+        self.bounded(&pool, self.0.timeout, Box::pin(work)).await
+    }
+
+    /// Begins a transaction without a time limit, for migrations and restores.
+    pub(super) async fn begin(&self) -> Result<Transaction<'static, Any>> {
+        match &self.0.sqlite {
+            Some((writer, _)) => writer.begin_with(Cow::Borrowed(IMMEDIATELY)).await,
+            None => self.pool().begin().await,
+        }
+    }
+
+    /// Waits for PostgreSQL until `limit`. If it is silent or has become a standby, the whole pool is replaced: its
+    /// other connections lead to the same server.
+    async fn bounded<T>(
+        &self,
+        pool: &Arc<AnyPool>,
+        limit: Duration,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        if self.is_sqlite() {
+            return work.await;
+        }
+        let result = timeout(limit, work).await;
+        let is_stale = match &result {
+            Err(_) | Ok(Err(Error::PoolTimedOut)) => true,
+            Ok(Err(Error::Database(error))) => error.code().as_deref() == Some(READ_ONLY_TRANSACTION),
+            Ok(_) => false,
+        };
+        if is_stale {
+            let mut current = self.0.pool.lock().unwrap_or_else(PoisonError::into_inner);
+            if Arc::ptr_eq(&current, pool) {
+                tracing::warn!("PostgreSQL is silent or read-only: reconnecting");
+                let address = AnyConnectOptions::clone(&pool.connect_options());
+                *current = Arc::new(pool.options().clone().connect_lazy_with(address));
+            }
+        }
+        result.unwrap_or_else(|_| {
+            let message = format!("PostgreSQL did not answer within {} s", limit.as_secs());
+            Err(Error::Io(std::io::Error::new(std::io::ErrorKind::TimedOut, message)))
+        })
+    }
+}
+
+/// The address of the SQLite database in this file, which is created if it is missing.
+pub(super) fn sqlite_address(path: &Path) -> String {
+    let path = path.display().to_string().replace('%', "%25").replace('?', "%3F").replace('#', "%23");
+    format!("sqlite://{path}?mode=rwc")
+}
+
+fn sqlite_path(address: &str) -> Option<PathBuf> {
+    let path = address.strip_prefix("sqlite:")?.trim_start_matches("//").split('?').next()?;
+    Some(path.replace("%23", "#").replace("%3F", "?").replace("%25", "%").into())
+}

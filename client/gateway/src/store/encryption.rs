@@ -1,0 +1,88 @@
+//! Encrypts what version 0.1.0-2 stored in the clear. A row is marked after its files, so a crash repeats work and
+//! skips none; both forms can be read meanwhile.
+
+use futures::{StreamExt as _, stream};
+
+use super::Store;
+use super::retention::BATCH;
+use crate::model::{Delivery, Mail};
+use crate::vault;
+
+/// So many mails are encrypted at a time: each waits for the disk or the bucket.
+const CONCURRENCY: usize = 4;
+
+impl Store {
+    /// Encrypts all mails that need it, and returns how many rows that changed.
+    ///
+    /// # Errors
+    ///
+    /// The first failure. The other mails are encrypted all the same.
+    pub async fn encrypt_old(&self) -> anyhow::Result<usize> {
+        let mut results = Results::default();
+        let mut after = String::new();
+        loop {
+            let query =
+                "SELECT * FROM mails WHERE encrypted_subject IS NULL AND id > $1 ORDER BY id LIMIT $2";
+            let mails = self.fetch_mails(sqlx::query(query).bind(after).bind(BATCH)).await?;
+            let Some(last) = mails.last() else { break };
+            after = last.id.clone();
+            let work = stream::iter(mails).map(|mail| self.encrypt_mail(mail));
+            results.add(work.buffer_unordered(CONCURRENCY).collect().await);
+        }
+        let mut after = String::new();
+        loop {
+            let query = "SELECT * FROM deliveries WHERE encrypted = 0 AND link > $1 ORDER BY link LIMIT $2";
+            let deliveries = self.fetch_deliveries(sqlx::query(query).bind(after).bind(BATCH)).await?;
+            let Some(last) = deliveries.last() else { break };
+            after = last.link.clone();
+            let work = stream::iter(deliveries).map(|delivery| self.encrypt_delivery(delivery));
+            results.add(work.buffer_unordered(CONCURRENCY).collect().await);
+        }
+        if results.encrypted > 0 {
+            self.database.vacuum().await?;
+        }
+        results.first_error.map_or(Ok(results.encrypted), Err)
+    }
+
+    async fn encrypt_mail(&self, mail: Mail) -> anyhow::Result<()> {
+        for file in mail.files() {
+            self.files.encrypt_in_place(&file).await?;
+        }
+        let update = sqlx::query("UPDATE mails SET plain_subject = '', encrypted_subject = $2 WHERE id = $1");
+        let update = update.bind(&mail.id).bind(self.encrypt(mail.subject.as_bytes())?);
+        if self.database.execute(update).await? == 0 {
+            // It was removed meanwhile, and its files may just have been written again.
+            self.remove_mail(&mail).await?;
+        }
+        Ok(())
+    }
+
+    async fn encrypt_delivery(&self, delivery: Delivery) -> anyhow::Result<()> {
+        self.files.encrypt_in_place(&delivery.sealed_file()).await?;
+        let plain = delivery.token.as_deref().filter(|token| !vault::is_encrypted(token));
+        let update =
+            sqlx::query("UPDATE deliveries SET encrypted = 1, token = COALESCE($2, token) WHERE link = $1");
+        let update = update.bind(&delivery.link).bind(plain.map(|token| self.encrypt(token)).transpose()?);
+        if self.database.execute(update).await? == 0 {
+            self.remove_delivery(&delivery).await?;
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+struct Results {
+    encrypted: usize,
+    first_error: Option<anyhow::Error>,
+}
+
+impl Results {
+    fn add(&mut self, results: Vec<anyhow::Result<()>>) {
+        for result in results {
+            match result {
+                Ok(()) => self.encrypted += 1,
+                Err(error) => _ = self.first_error.get_or_insert(error),
+            }
+        }
+    }
+}

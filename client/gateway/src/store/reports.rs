@@ -1,0 +1,62 @@
+//! Reports about mails, kept until their mails are removed.
+
+use sqlx::Row as _;
+use sqlx::any::AnyRow;
+
+use super::{Error, Result, Store, tasks};
+use crate::model::{Report, Task};
+
+/// So many reports of one kind are kept for a mail: whoever knows its bounce address must not flood its sender.
+const MAX_PER_KIND: i64 = 20;
+
+impl Store {
+    /// Stores a report, with the mail that brought it if the sender is to get that, and has the sender told. Returns
+    /// `false`, and changes nothing, for a repeat or one too many.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn add_report(&self, mail: &str, report: &Report, original: Option<&[u8]>) -> Result<bool> {
+        let id = report.id(original);
+        let content = serde_json::to_vec(report).map_err(|error| Error::Encode(error.into()))?;
+        let insert = "INSERT INTO reports (mail, id, kind, content, original) SELECT $1, $2, $3, $4, $5 \
+                      WHERE (SELECT COUNT(*) FROM reports WHERE mail = $1 AND kind = $3) < $6 ON CONFLICT DO NOTHING";
+        let insert = sqlx::query(insert).bind(mail.to_owned()).bind(id.clone()).bind(report.kind());
+        let original = original.map(|original| self.encrypt(original)).transpose()?;
+        let insert = insert.bind(self.encrypt(&content)?).bind(original).bind(MAX_PER_KIND);
+        let tell = [Task::Report { mail: mail.to_owned(), report: id }];
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                let is_new = insert.execute(&mut *connection).await?.rows_affected() > 0;
+                if is_new {
+                    tasks::insert(connection, &tell, fairpost::now()).await?;
+                }
+                Ok(is_new)
+            })
+        });
+        let is_new = change.await?;
+        self.announce_task();
+        Ok(is_new)
+    }
+
+    /// A report, and the mail that brought it if that was kept.
+    pub(crate) async fn report(&self, mail: &str, id: &str) -> Result<Option<(Report, Option<Vec<u8>>)>> {
+        let query = sqlx::query("SELECT content, original FROM reports WHERE mail = $1 AND id = $2");
+        let Some(row) = self.database.fetch_optional(query.bind(mail).bind(id)).await? else {
+            return Ok(None);
+        };
+        let original: Option<Vec<u8>> = row.try_get("original")?;
+        Ok(Some((self.read_report(&row)?, original.map(|original| self.decrypt(&original)).transpose()?)))
+    }
+
+    /// All reports about a mail.
+    pub(crate) async fn reports(&self, mail: &str) -> Result<Vec<Report>> {
+        let query = sqlx::query("SELECT content FROM reports WHERE mail = $1 ORDER BY kind, id").bind(mail);
+        self.database.fetch_all(query).await?.iter().map(|row| self.read_report(row)).collect()
+    }
+
+    fn read_report(&self, row: &AnyRow) -> Result<Report> {
+        let content = self.decrypt(&row.try_get::<Vec<u8>, _>("content")?)?;
+        serde_json::from_slice(&content).map_err(|error| Error::Decode(error.into()))
+    }
+}

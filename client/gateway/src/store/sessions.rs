@@ -1,0 +1,38 @@
+//! Browsers that may read a mail, by the digest of their cookie.
+
+use fairpost::Timestamp;
+
+use super::{Result, Store, millis};
+
+impl Store {
+    /// Adds a session, and removes those that have ended.
+    pub(crate) async fn add_session(
+        &self,
+        digest: &str,
+        link: &str,
+        now: Timestamp,
+        ends: Timestamp,
+    ) -> Result<()> {
+        let ended = sqlx::query("DELETE FROM pickup_sessions WHERE ends <= $1").bind(millis(now));
+        let insert = sqlx::query("INSERT INTO pickup_sessions (cookie, link, ends) VALUES ($1, $2, $3)");
+        let insert = insert.bind(digest.to_owned()).bind(link.to_owned()).bind(millis(ends));
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                ended.execute(&mut *connection).await?;
+                insert.execute(connection).await.map(drop)
+            })
+        });
+        change.await
+    }
+
+    pub(crate) async fn has_session(&self, digest: &str, link: &str, now: Timestamp) -> Result<bool> {
+        let query =
+            sqlx::query("SELECT 1 FROM pickup_sessions WHERE cookie = $1 AND link = $2 AND ends > $3");
+        Ok(self.database.fetch_optional(query.bind(digest).bind(link).bind(millis(now))).await?.is_some())
+    }
+
+    pub(crate) async fn remove_session(&self, digest: &str) -> Result<()> {
+        let query = sqlx::query("DELETE FROM pickup_sessions WHERE cookie = $1").bind(digest);
+        self.database.execute(query).await.map(drop)
+    }
+}

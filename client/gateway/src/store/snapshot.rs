@@ -1,0 +1,167 @@
+//! Copies all tables from one database into another, of either kind, for backup and restore.
+
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use futures::TryStreamExt as _;
+use sqlx::any::AnyRow;
+use sqlx::{AnyConnection, Executor as _, Row as _};
+
+use super::database::sqlite_address;
+use super::{Database, Result, mails, schema};
+use crate::model::sealed_file;
+
+/// So many mails' files are listed at a time.
+const PAGE: i64 = 1000;
+
+/// A file that a snapshot refers to.
+pub(crate) struct FileReference {
+    pub(crate) name: String,
+    pub(crate) exchange: String,
+    /// Whether the mail is damaged without it.
+    pub(crate) is_required: bool,
+}
+
+impl Database {
+    /// Writes the state of one moment into a new SQLite file with the same schema version. Writers are not blocked.
+    pub(crate) async fn snapshot(&self, path: &Path) -> anyhow::Result<Self> {
+        let snapshot = Self::connect(&sqlite_address(path), true, std::time::Duration::MAX).await?;
+        schema::migrate(&snapshot, self.schema_version().await?).await?;
+        copy(self, &snapshot, &snapshot).await?;
+        Ok(snapshot)
+    }
+
+    /// Opens a snapshot, and migrates it to the current schema.
+    pub(crate) async fn open_snapshot(path: &Path) -> anyhow::Result<Self> {
+        let snapshot = Self::open(&sqlite_address(path)).await?;
+        let row = snapshot
+            .scan(sqlx::query("PRAGMA quick_check(1)"))
+            .await?
+            .pop()
+            .ok_or(sqlx::Error::RowNotFound)?;
+        let finding: String = row.try_get(0)?;
+        ensure!(finding == "ok", "it is damaged: {finding}");
+        Ok(snapshot)
+    }
+
+    /// Fails if any table has a row.
+    pub(crate) async fn expect_empty(&self, snapshot: &Self) -> anyhow::Result<()> {
+        for Table { name, .. } in tables(snapshot).await? {
+            let row = self.fetch_optional(sqlx::query(&format!("SELECT 1 FROM {name} LIMIT 1"))).await?;
+            ensure!(
+                row.is_none(),
+                "the database is not empty (table {name}): stop the gateways, and move the old data away or \
+                 configure a new database"
+            );
+        }
+        Ok(())
+    }
+
+    /// Adds all rows of a snapshot, in one transaction.
+    pub(crate) async fn load(&self, snapshot: &Self) -> anyhow::Result<()> {
+        copy(snapshot, self, snapshot).await
+    }
+
+    /// The files of the next exchanges after `after`, in the order of their exchanges; none at the end.
+    pub(crate) async fn files_after(&self, after: &str) -> Result<Vec<FileReference>> {
+        let query = "SELECT exchange FROM mails WHERE exchange > $1 \
+                     UNION SELECT exchange FROM deliveries WHERE exchange > $1 ORDER BY exchange LIMIT $2";
+        let mut files = Vec::new();
+        for row in self.fetch_all(sqlx::query(query).bind(after).bind(PAGE)).await? {
+            let exchange: String = row.try_get("exchange")?;
+            let mut add = |name, is_required| {
+                files.push(FileReference { name, exchange: exchange.clone(), is_required })
+            };
+            add(sealed_file(&exchange), true);
+            let mail =
+                self.fetch_optional(sqlx::query("SELECT * FROM mails WHERE exchange = $1").bind(&exchange));
+            let mail = mail.await?.as_ref().map(mails::without_subject).transpose()?;
+            if let Some(mail) = mail.filter(|mail| mail.stage.is_end()) {
+                add(mail.proof_file(), true);
+                add(mail.certificate_file(), false);
+            }
+        }
+        Ok(files)
+    }
+
+    /// Whether a mail or a delivery of this exchange exists.
+    pub(crate) async fn has_exchange(&self, exchange: &str) -> Result<bool> {
+        let query =
+            "SELECT 1 FROM mails WHERE exchange = $1 UNION SELECT 1 FROM deliveries WHERE exchange = $1";
+        Ok(self.fetch_optional(sqlx::query(query).bind(exchange)).await?.is_some())
+    }
+
+    /// Closes a snapshot, so that its one file holds all of it.
+    pub(crate) async fn close_snapshot(self) -> anyhow::Result<()> {
+        ensure!(self.checkpoint().await?, "another process reads the backup's database");
+        self.close().await;
+        Ok(())
+    }
+}
+
+struct Table {
+    name: String,
+    /// Names and SQLite's types.
+    columns: Vec<(String, String)>,
+}
+
+/// The tables as an SQLite database declares them, so that no list here can fall behind the migrations.
+async fn tables(sqlite: &Database) -> Result<Vec<Table>> {
+    let names =
+        "SELECT name FROM sqlite_master WHERE type = 'table' AND name <> 'schema_versions' ORDER BY name";
+    let mut tables = Vec::new();
+    for row in sqlite.fetch_all(sqlx::query(names)).await? {
+        let name: String = row.try_get("name")?;
+        let columns =
+            sqlite.fetch_all(sqlx::query("SELECT name, type FROM pragma_table_info($1)").bind(&name)).await?;
+        let columns = columns.iter().map(|row| Ok((row.try_get("name")?, row.try_get("type")?)));
+        tables.push(Table { columns: columns.collect::<Result<_>>()?, name });
+    }
+    Ok(tables)
+}
+
+pub(super) async fn copy(from: &Database, to: &Database, sqlite: &Database) -> anyhow::Result<()> {
+    let tables = tables(sqlite).await?;
+    let mut reading = from.pool().begin().await?;
+    if !from.is_sqlite() {
+        reading.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
+    }
+    let mut writing = to.begin().await?;
+    for table in &tables {
+        // Version 0.1.0-2 has no tables for parts that never ran.
+        if schema::has_table(&mut reading, from.is_sqlite(), &table.name).await? {
+            copy_table(table, &mut reading, &mut writing)
+                .await
+                .with_context(|| format!("table {}", table.name))?;
+        }
+    }
+    reading.rollback().await?;
+    Ok(writing.commit().await?)
+}
+
+async fn copy_table(table: &Table, from: &mut AnyConnection, to: &mut AnyConnection) -> Result<()> {
+    let names = table.columns.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
+    let places = (1..=table.columns.len()).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
+    let select = format!("SELECT {names} FROM {}", table.name);
+    let insert = format!("INSERT INTO {} ({names}) VALUES ({places})", table.name);
+    let mut rows = sqlx::query(&select).fetch(from);
+    while let Some(row) = rows.try_next().await? {
+        bind_row(sqlx::query(&insert), table, &row)?.execute(&mut *to).await?;
+    }
+    Ok(())
+}
+
+fn bind_row<'q>(
+    mut query: super::database::Query<'q>,
+    table: &Table,
+    row: &AnyRow,
+) -> Result<super::database::Query<'q>> {
+    for (place, (_, kind)) in table.columns.iter().enumerate() {
+        query = match kind.as_str() {
+            "BIGINT" => query.bind(row.try_get::<Option<i64>, _>(place)?),
+            "BLOB" => query.bind(row.try_get::<Option<Vec<u8>>, _>(place)?),
+            _ => query.bind(row.try_get::<Option<String>, _>(place)?),
+        };
+    }
+    Ok(query)
+}

@@ -1,0 +1,114 @@
+//! What `status`, `check` and the metrics read. It works with every schema version and needs no key.
+
+use fairpost::{Address, Span, Timestamp};
+use sqlx::Row as _;
+
+use super::{Database, Result, mails, millis, number};
+use crate::model::{Mail, Stage};
+
+/// A task that should have been done so long ago is overdue.
+const OVERDUE: Span = Span::from_seconds(300);
+
+/// How many tasks there are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// All of them, due now or later.
+    pub all: u64,
+    /// Those that should have been done five minutes ago.
+    pub overdue: u64,
+    /// Those that have failed, and are being retried.
+    pub failing: u64,
+}
+
+impl Database {
+    /// Counts the tasks.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn backlog(&self, now: Timestamp) -> Result<Backlog> {
+        // Taking a task counts as a try, so one try alone may be a task at work.
+        let query = "SELECT COUNT(*) AS number, COUNT(CASE WHEN due < $1 THEN 1 END) AS overdue, \
+                     COUNT(CASE WHEN tries > 1 THEN 1 END) AS failing FROM tasks";
+        let before = millis(now) - millis(Timestamp::EPOCH.plus(OVERDUE));
+        let rows = self.scan(sqlx::query(query).bind(before)).await?;
+        let count = |column| rows.first().map_or(Ok(0), |row| row.try_get(column).map(i64::unsigned_abs));
+        Ok(Backlog { all: count("number")?, overdue: count("overdue")?, failing: count("failing")? })
+    }
+
+    /// How many mails are at each stage.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn stages(&self) -> Result<Vec<(Stage, u64)>> {
+        let counts =
+            self.counts("SELECT stage AS name, COUNT(*) AS number FROM mails GROUP BY stage").await?;
+        let count =
+            |stage: Stage| counts.iter().find(|(name, _)| name == stage.name()).map_or(0, |entry| entry.1);
+        Ok(Stage::ALL.into_iter().map(|stage| (stage, count(stage))).collect())
+    }
+
+    /// The clusters that have open mails, with their numbers.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn open_mails_by_cluster(&self) -> Result<Vec<(String, u64)>> {
+        let query = "SELECT cluster AS name, COUNT(*) AS number FROM mails WHERE stage IN ('sealed', 'sent') \
+                     GROUP BY cluster ORDER BY cluster";
+        self.counts(query).await
+    }
+
+    /// The newest mails of a sender, or of everybody, without their subjects.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn newest_mails(&self, sender: Option<&Address>, limit: u32) -> Result<Vec<Mail>> {
+        let condition = if sender.is_some() { "lower(sender) = $1" } else { "$1 = ''" };
+        let query = format!("SELECT * FROM mails WHERE {condition} ORDER BY created DESC, id LIMIT $2");
+        let query = sqlx::query(&query).bind(sender.map_or("", Address::as_str).to_ascii_lowercase());
+        self.scan(query.bind(i64::from(limit))).await?.iter().map(mails::without_subject).collect()
+    }
+
+    /// How many mails of version 0.1.0-2 are not encrypted yet.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn unencrypted_mails(&self) -> anyhow::Result<u64> {
+        let (mails, deliveries) = match self.schema_version().await? {
+            0 | 1 => ("1 = 1", "1 = 1"),
+            _ => ("encrypted_subject IS NULL", "encrypted = 0"),
+        };
+        let query = format!(
+            "SELECT COUNT(*) AS number FROM (SELECT exchange FROM mails WHERE {mails} \
+             UNION SELECT exchange FROM deliveries WHERE {deliveries}) AS exchanges"
+        );
+        Ok(number(&self.scan(sqlx::query(&query)).await?)?)
+    }
+
+    /// The encrypted identities that were written first and last, to try keys with.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn sample_secrets(&self) -> Result<Vec<Vec<u8>>> {
+        let mut secrets = Vec::new();
+        for order in ["ASC", "DESC"] {
+            let query = format!("SELECT identity FROM customers ORDER BY renewed {order} LIMIT 1");
+            for row in self.scan(sqlx::query(&query)).await? {
+                secrets.push(row.try_get("identity")?);
+            }
+        }
+        Ok(secrets)
+    }
+
+    async fn counts(&self, query: &str) -> Result<Vec<(String, u64)>> {
+        let rows = self.scan(sqlx::query(query)).await?;
+        rows.iter()
+            .map(|row| Ok((row.try_get("name")?, row.try_get::<i64, _>("number")?.unsigned_abs())))
+            .collect()
+    }
+}

@@ -1,0 +1,4 @@
+mod encryption;
+mod erasure;
+mod promises;
+mod schema;

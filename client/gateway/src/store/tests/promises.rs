@@ -1,0 +1,339 @@
+//! What the store promises, on SQLite and on PostgreSQL.
+
+use std::collections::HashSet;
+
+use fairpost::spool::Spool;
+use fairpost::{Address, Protocol, Span, Timestamp};
+use futures::future::{join_all, try_join_all};
+
+use crate::model::{Delivery, Mail, Progress, Report, Stage, Task};
+use crate::store::Store;
+use crate::store::tasks::{LEASE, Taken};
+use crate::testing::{postgres, vault};
+
+/// Two gateways with one database.
+struct Gateways {
+    one: Store,
+    two: Store,
+}
+
+impl Gateways {
+    async fn open(database: &str, files: &str) -> Self {
+        let vault = vault();
+        let (one, two) =
+            tokio::join!(Store::open(database, files, vault.clone()), Store::open(database, files, vault));
+        Self { one: one.unwrap(), two: two.unwrap() }
+    }
+
+    async fn add(&self, id: &str) -> Mail {
+        let mail = mail(id);
+        assert!(self.one.add_mail(&mail, &[deliver(id)]).await.unwrap());
+        mail
+    }
+
+    async fn stage(&self, id: &str) -> Stage {
+        self.two.mail(id).await.unwrap().unwrap().stage
+    }
+
+    /// The names of the tasks that are due, which are taken by that.
+    async fn due(&self, now: Timestamp) -> Vec<String> {
+        let taken = self.two.take_tasks(now, 100).await.unwrap();
+        let mut names: Vec<String> = taken.iter().map(|taken| taken.task.name()).collect();
+        names.sort();
+        names
+    }
+}
+
+fn mail(id: &str) -> Mail {
+    let created = Timestamp::from_seconds(1_772_443_800).unwrap();
+    Mail {
+        id: id.to_owned(),
+        fingerprint: format!("print of {id}"),
+        sender: Address::parse("anna@example.org").unwrap(),
+        recipient: Address::parse("ben@example.net").unwrap(),
+        subject: "Kündigung \u{1f4e8}".to_owned(),
+        message_id: "<1@example.org>".to_owned(),
+        language: "de".to_owned(),
+        cluster: "one".to_owned(),
+        exchange: format!("exchange-of-{id}"),
+        protocol: Protocol::Cmp2,
+        created,
+        expires: created.plus(Span::from_seconds(86_400)),
+        stage: Stage::Sealed,
+        decided: None,
+        detail: String::new(),
+    }
+}
+
+fn delivery(mail: &Mail, link: &str) -> Delivery {
+    Delivery {
+        link: link.to_owned(),
+        exchange: mail.exchange.clone(),
+        cluster: mail.cluster.clone(),
+        sender: mail.sender.clone(),
+        recipient: mail.recipient.clone(),
+        language: mail.language.clone(),
+        protocol: mail.protocol,
+        created: mail.created,
+        expires: mail.expires,
+        identity: None,
+        verdict: None,
+        token: None,
+    }
+}
+
+fn deliver(id: &str) -> Task {
+    Task::Deliver { mail: id.to_owned() }
+}
+
+fn reached(stage: Stage) -> Progress {
+    let at = Timestamp::from_seconds(1_772_450_000).filter(|_| stage.is_end());
+    Progress::Reached { stage, at }
+}
+
+/// A mail that is handed in again, also at the same time and at another gateway, is stored once.
+async fn the_same_mail_is_stored_once(gateways: &Gateways) {
+    let mail = mail("same");
+    let repeats: Vec<Mail> =
+        (0..8).map(|number| Mail { id: format!("same{number}"), ..mail.clone() }).collect();
+    let tasks: Vec<[Task; 1]> = repeats.iter().map(|mail| [deliver(&mail.id)]).collect();
+    let stores = [&gateways.one, &gateways.two].into_iter().cycle();
+    let added =
+        repeats.iter().zip(&tasks).zip(stores).map(|((mail, tasks), store)| store.add_mail(mail, tasks));
+    let added = try_join_all(added).await.unwrap();
+    assert_eq!(added.iter().filter(|is_new| **is_new).count(), 1);
+
+    let stored = gateways.two.mail_by_fingerprint(&mail.fingerprint).await.unwrap().unwrap();
+    assert_eq!(stored, Mail { id: stored.id.clone(), ..mail });
+    assert_eq!(
+        gateways.due(fairpost::now()).await,
+        [deliver(&stored.id).name()],
+        "only what was stored is sent"
+    );
+}
+
+/// Its stage goes forward only, and it has one end, with one notice.
+async fn a_mail_has_one_end(gateways: &Gateways) {
+    let (id, now) = ("end", fairpost::now());
+    gateways.add(id).await;
+    let task = deliver(id);
+    gateways.one.complete(&task, &reached(Stage::Sent)).await.unwrap();
+    assert_eq!(gateways.stage(id).await, Stage::Sent);
+
+    let ends = [Stage::Accepted, Stage::Expired, Stage::Withdrawn, Stage::Undeliverable];
+    let told = ends.map(|end| async move {
+        let (store, task) = (if end == Stage::Expired { &gateways.two } else { &gateways.one }, deliver(id));
+        store.complete(&task, &reached(end)).await
+    });
+    try_join_all(told).await.unwrap();
+    let end = gateways.two.mail(id).await.unwrap().unwrap();
+    assert!(ends.contains(&end.stage) && end.decided == Timestamp::from_seconds(1_772_450_000), "{end:?}");
+    for later in [Stage::Sent, Stage::Refused] {
+        gateways.one.complete(&task, &reached(later)).await.unwrap();
+        assert_eq!(gateways.one.mail(id).await.unwrap().unwrap(), end);
+    }
+    assert!(!gateways.one.mark_undeliverable(id, "mailbox full").await.unwrap());
+    assert_eq!(gateways.stage(id).await, end.stage);
+
+    let name = end.stage.name();
+    let follow: Vec<String> = ["call", "notify"]
+        .into_iter()
+        .flat_map(|kind| [format!("{kind}:end:{name}"), format!("{kind}:end:sent")])
+        .collect();
+    let due: HashSet<String> = gateways.due(now.plus(Span::from_seconds(60))).await.into_iter().collect();
+    assert_eq!(due, follow.into_iter().collect());
+}
+
+/// What follows from a stage is stored with it: there is no moment at which a kill could part them.
+async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
+    let id = "together";
+    gateways.add(id).await;
+    let rename = async |from: &str, to: &str| {
+        let statement = format!("ALTER TABLE tasks RENAME COLUMN {from} TO {to}");
+        sqlx::query(&statement).execute(&*gateways.one.database.pool()).await.unwrap();
+    };
+    // Stages can be written now, and no tasks.
+    rename("tries", "attempts").await;
+    assert!(gateways.one.complete(&deliver(id), &reached(Stage::Sent)).await.is_err());
+    assert!(gateways.one.add_mail(&mail("never"), &[deliver("never")]).await.is_err());
+    rename("attempts", "tries").await;
+    assert_eq!(gateways.stage(id).await, Stage::Sealed);
+    assert!(gateways.two.mail("never").await.unwrap().is_none());
+
+    gateways.one.complete(&deliver(id), &reached(Stage::Sent)).await.unwrap();
+    let due = gateways.due(fairpost::now().plus(Span::from_seconds(10))).await;
+    assert_eq!(due, ["call:together:sent", "follow:together", "notify:together:sent"]);
+}
+
+/// A task is one gateway's until its lease is over. Then it is there for the others.
+async fn nobody_takes_a_task_twice(gateways: &Gateways) {
+    let ids: Vec<String> = (0..40).map(|number| format!("task{number}")).collect();
+    for id in &ids {
+        gateways.add(id).await;
+    }
+    let now = fairpost::now();
+    let takers = (0..8).map(|number| if number % 2 == 0 { &gateways.one } else { &gateways.two });
+    let taken = join_all(takers.map(|store| store.take_tasks(now, 100))).await;
+    let taken: Vec<_> = taken.into_iter().flat_map(Result::unwrap).collect();
+    let tasks: HashSet<String> = taken.iter().map(|taken| taken.task.name()).collect();
+    assert_eq!((taken.len(), tasks.len()), (ids.len(), ids.len()));
+    assert!(taken.iter().all(|taken| taken.tries == 1));
+
+    let lease_ends = now.plus(LEASE);
+    let just_before = Timestamp::from_millis(lease_ends.millis() - 1).unwrap();
+    assert_eq!(gateways.due(just_before).await, [""; 0]);
+    let again = gateways.one.take_tasks(lease_ends, 100).await.unwrap();
+    assert_eq!(again.len(), ids.len(), "whoever took them may be dead");
+    assert!(again.iter().all(|taken| taken.tries == 2));
+
+    gateways.one.hurry(&deliver("task0")).await.unwrap();
+    assert_eq!(gateways.due(fairpost::now()).await, ["deliver:task0"]);
+}
+
+/// Notices wait while there are mails to be sent, and not for ever.
+async fn mails_go_before_notices(gateways: &Gateways) {
+    let earlier = Timestamp::from_seconds(fairpost::now().seconds() - 60).unwrap();
+    for number in 0..8 {
+        let notify = Task::Notify { mail: format!("{number}"), stage: Stage::Sent };
+        gateways.one.hurry(&notify).await.unwrap();
+        gateways.one.put_back(&Taken { task: notify, tries: 0 }, earlier, false).await.unwrap();
+        gateways.one.hurry(&deliver(&format!("{number}"))).await.unwrap();
+    }
+    let mut mails = Vec::new();
+    for _ in 0..4 {
+        let taken = gateways.two.take_tasks(fairpost::now(), 4).await.unwrap();
+        assert_eq!(taken.len(), 4);
+        mails.push(taken.iter().filter(|taken| taken.task.kind() == "deliver").count());
+    }
+    assert_eq!(mails, [3, 3, 2, 0]);
+}
+
+/// All else that is written comes back as it was.
+async fn what_is_stored_comes_back(gateways: &Gateways) {
+    let sent = gateways.add("stored").await;
+    for found in [
+        gateways.two.mail("stored").await,
+        gateways.two.mail_by_exchange(&sent.exchange).await,
+        gateways.two.mail_by_fingerprint(&sent.fingerprint).await,
+    ] {
+        assert_eq!(found.unwrap().as_ref(), Some(&sent));
+    }
+    let newest = async |sender| gateways.two.database.newest_mails(sender, 10).await.unwrap();
+    assert_eq!(newest(Some(&sent.sender)).await, [Mail { subject: String::new(), ..sent.clone() }]);
+    assert_eq!((newest(None).await.len(), newest(Some(&sent.recipient)).await.len()), (1, 0));
+    let stages = gateways.two.database.stages().await.unwrap();
+    assert_eq!(
+        stages.into_iter().filter(|(_, number)| *number > 0).collect::<Vec<_>>(),
+        [(Stage::Sealed, 1)]
+    );
+    let now = fairpost::now().plus(Span::from_seconds(400));
+    let backlog = gateways.two.database.backlog(now).await.unwrap();
+    assert_eq!((backlog.all, backlog.overdue, backlog.failing), (1, 1, 0));
+    gateways.two.mark_undeliverable("stored", "mailbox full").await.unwrap();
+    assert_eq!(gateways.one.mail("stored").await.unwrap().unwrap().detail, "mailbox full");
+
+    let mut delivery = delivery(&sent, "0123456789abcdef");
+    assert!(gateways.one.add_delivery(&delivery).await.unwrap());
+    let repeated = Delivery { link: "other".to_owned(), ..delivery.clone() };
+    assert!(!gateways.two.add_delivery(&repeated).await.unwrap());
+    assert_eq!(gateways.two.delivery(&delivery.link).await.unwrap().as_ref(), Some(&delivery));
+
+    // Two gateways make an identity for the recipient: one counts.
+    let (one, two) = tokio::join!(
+        gateways.one.keep_identity(&delivery.link, b"\0one"),
+        gateways.two.keep_identity(&delivery.link, b"\0two")
+    );
+    delivery.identity = one.unwrap();
+    assert!(delivery.identity.is_some() && delivery.identity == two.unwrap());
+    gateways.two.keep_verdict(&delivery.link, 1, b"\xfftoken").await.unwrap();
+    (delivery.verdict, delivery.token) = (Some(1), Some(b"\xfftoken".to_vec()));
+    assert_eq!(gateways.one.delivery_by_exchange(&delivery.exchange).await.unwrap(), Some(delivery));
+}
+
+/// What is long over is removed with its files; what is not at its end stays.
+async fn old_mails_are_removed_with_files(gateways: &Gateways) {
+    let (files, mut kept) = (gateways.one.files(), Vec::new());
+    for (id, end) in [("over", Some(Stage::Accepted)), ("open", None)] {
+        let mail = gateways.add(id).await;
+        let link = format!("link of {id}");
+        gateways.one.add_delivery(&delivery(&mail, &link)).await.unwrap();
+        let stored = [mail.sealed_file(), mail.proof_file(), mail.certificate_file()];
+        for name in &stored {
+            files.put(name, Spool::of(&b"content"[..]).unwrap()).await.unwrap();
+        }
+        if let Some(end) = end {
+            gateways.one.complete(&deliver(id), &reached(end)).await.unwrap();
+        }
+        kept.push((mail, link, stored, end.is_none()));
+    }
+    let incoming = mail("incoming");
+    gateways.one.add_delivery(&delivery(&incoming, "link of another provider")).await.unwrap();
+
+    let deadline = kept[0].0.expires;
+    assert_eq!(gateways.two.remove_old(deadline).await.unwrap(), 0);
+    let later = deadline.plus(Span::from_millis(1));
+    assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1, "its sender has not been told yet");
+    let notify = Task::Notify { mail: "over".to_owned(), stage: Stage::Accepted };
+    gateways.one.complete(&notify, &Progress::Done).await.unwrap();
+    assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1);
+    assert!(gateways.one.delivery("link of another provider").await.unwrap().is_none());
+    for (mail, link, stored, is_kept) in kept {
+        assert_eq!(gateways.one.mail(&mail.id).await.unwrap().is_some(), is_kept);
+        assert_eq!(gateways.one.delivery(&link).await.unwrap().is_some(), is_kept);
+        for name in stored {
+            assert_eq!(files.get(&name).await.unwrap().is_some(), is_kept, "{name}");
+        }
+    }
+}
+
+async fn reports_are_kept_once_and_limited(gateways: &Gateways) {
+    let (store, delay) = (&gateways.one, Report::Delayed("451 later".to_owned()));
+    assert!(store.add_report("1", &delay, None).await.unwrap());
+    assert!(!gateways.two.add_report("1", &Report::Delayed("451 again".to_owned()), None).await.unwrap());
+    assert_eq!(store.report("1", &delay.id(None)).await.unwrap(), Some((delay, None)));
+    for number in 0..25 {
+        assert_eq!(store.add_report("1", &Report::AutoReply, Some(&[number])).await.unwrap(), number < 20);
+    }
+    let id = Report::AutoReply.id(Some(&[3]));
+    assert_eq!(store.report("1", &id).await.unwrap(), Some((Report::AutoReply, Some(vec![3]))));
+    assert_eq!(gateways.due(fairpost::now()).await.len(), 21);
+}
+
+/// The tests, each on an SQLite database of its own, and all of them on PostgreSQL.
+macro_rules! promises {
+    ($($promise:ident),* $(,)?) => {
+        mod sqlite {
+            $(
+                #[tokio::test(flavor = "multi_thread")]
+                async fn $promise() {
+                    let folder = tempfile::tempdir().unwrap();
+                    let path = folder.path().display();
+                    let database = format!("sqlite://{path}/gateway.db?mode=rwc");
+                    super::$promise(&super::Gateways::open(&database, &format!("{path}/files")).await).await;
+                }
+            )*
+        }
+
+        #[tokio::test(flavor = "multi_thread")]
+        async fn postgresql_keeps_the_same_promises() {
+            let server = postgres::Server::start();
+            let folder = tempfile::tempdir().unwrap();
+            let files = folder.path().display().to_string();
+            $(
+                let database = server.database(stringify!($promise)).await;
+                $promise(&Gateways::open(&database, &files).await).await;
+            )*
+        }
+    };
+}
+
+promises! {
+    the_same_mail_is_stored_once,
+    a_mail_has_one_end,
+    a_stage_and_its_tasks_come_together,
+    nobody_takes_a_task_twice,
+    mails_go_before_notices,
+    what_is_stored_comes_back,
+    old_mails_are_removed_with_files,
+    reports_are_kept_once_and_limited,
+}

@@ -1,0 +1,232 @@
+//! The endpoints that customers have named, and which of them still need which event.
+
+use fairpost::{Address, Timestamp};
+use sqlx::Row as _;
+use sqlx::any::AnyRow;
+
+use super::{Database, Store, millis, number, time};
+use crate::model::{Owner, domain};
+
+/// `due` of a call that is over.
+const OVER: i64 = i64::MAX;
+
+/// An endpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    pub(crate) id: String,
+    pub(crate) url: String,
+    /// The events that it wants, by name; none: all.
+    pub(crate) events: Vec<String>,
+    /// Its secret, encrypted.
+    pub(crate) secret: Vec<u8>,
+    pub(crate) created: Timestamp,
+    /// Since when it has taken nothing.
+    pub(crate) failing: Option<Timestamp>,
+    /// Why it did not take the last event.
+    pub(crate) failure: String,
+    /// When it was switched off.
+    pub(crate) disabled: Option<Timestamp>,
+}
+
+/// An event that an endpoint is to get.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Call {
+    pub(crate) event: String,
+    pub(crate) webhook: String,
+    /// When the event came about.
+    pub(crate) created: Timestamp,
+    /// When it is to be tried next; none: it is over.
+    pub(crate) due: Option<Timestamp>,
+    /// How often it was tried.
+    pub(crate) tries: u32,
+}
+
+impl Endpoint {
+    fn from_row(row: &AnyRow) -> sqlx::Result<Self> {
+        let optional = |column| row.try_get(column).map(|millis: i64| (millis > 0).then(|| time(millis)));
+        let events: String = row.try_get("events")?;
+        Ok(Self {
+            id: row.try_get("id")?,
+            url: row.try_get("url")?,
+            events: events.split_whitespace().map(str::to_owned).collect(),
+            secret: row.try_get("secret")?,
+            created: time(row.try_get("created")?),
+            failing: optional("failing")?,
+            failure: row.try_get("failure")?,
+            disabled: optional("disabled")?,
+        })
+    }
+}
+
+impl Call {
+    fn from_row(row: &AnyRow) -> sqlx::Result<Self> {
+        let (due, tries): (i64, i64) = (row.try_get("due")?, row.try_get("tries")?);
+        Ok(Self {
+            event: row.try_get("event")?,
+            webhook: row.try_get("webhook")?,
+            created: time(row.try_get("created")?),
+            due: (due != OVER).then(|| time(due)),
+            tries: u32::try_from(tries).unwrap_or(u32::MAX),
+        })
+    }
+}
+
+/// The endpoints and calls in the database.
+#[derive(Clone)]
+pub(crate) struct Endpoints {
+    database: Database,
+}
+
+impl Endpoints {
+    pub(crate) fn new(store: &Store) -> Self {
+        Self { database: store.database.clone() }
+    }
+
+    /// Adds an endpoint, unless its owner has `most` already. Then it gives `false`.
+    pub(crate) async fn add(&self, owner: &Owner, endpoint: &Endpoint, most: i64) -> sqlx::Result<bool> {
+        let query = "INSERT INTO api_webhooks (id, owner, url, events, secret, created, failing, failure, disabled) \
+                     SELECT $1, $2, $3, $4, $5, $6, 0, '', 0 WHERE (SELECT COUNT(*) FROM api_webhooks WHERE owner = $2) < $7";
+        let query = sqlx::query(query).bind(&endpoint.id).bind(owner.to_string()).bind(&endpoint.url);
+        let query =
+            query.bind(endpoint.events.join(" ")).bind(&endpoint.secret).bind(millis(endpoint.created));
+        Ok(self.database.execute(query.bind(most)).await? > 0)
+    }
+
+    /// An owner's endpoints, the oldest first.
+    pub(crate) async fn list(&self, owner: &Owner) -> sqlx::Result<Vec<Endpoint>> {
+        let query = "SELECT * FROM api_webhooks WHERE owner = $1 ORDER BY created, id";
+        let rows = self.database.fetch_all(sqlx::query(query).bind(owner.to_string())).await?;
+        rows.iter().map(Endpoint::from_row).collect()
+    }
+
+    /// The endpoint with this id.
+    pub(crate) async fn get(&self, id: &str) -> sqlx::Result<Option<Endpoint>> {
+        let row = sqlx::query("SELECT * FROM api_webhooks WHERE id = $1").bind(id);
+        self.database.fetch_optional(row).await?.as_ref().map(Endpoint::from_row).transpose()
+    }
+
+    /// Removes an endpoint, and what it was still to get.
+    pub(crate) async fn remove(&self, owner: &Owner, id: &str) -> sqlx::Result<bool> {
+        let removed = sqlx::query("DELETE FROM api_webhooks WHERE id = $1 AND owner = $2").bind(id);
+        let is_removed = self.database.execute(removed.bind(owner.to_string())).await? > 0;
+        if is_removed {
+            self.end_all(id).await?;
+        }
+        Ok(is_removed)
+    }
+
+    /// Switches an endpoint on again.
+    pub(crate) async fn enable(&self, owner: &Owner, id: &str) -> sqlx::Result<bool> {
+        let query =
+            "UPDATE api_webhooks SET failing = 0, failure = '', disabled = 0 WHERE id = $1 AND owner = $2";
+        let enabled = self.database.execute(sqlx::query(query).bind(id).bind(owner.to_string())).await?;
+        Ok(enabled > 0)
+    }
+
+    /// All calls of this event. When it is asked for first, they are made: one for each endpoint that is on and wants it. `sender` is the sender of the
+    /// mail that the event is about.
+    pub(crate) async fn calls(
+        &self,
+        event: &str,
+        kind: &str,
+        sender: &Address,
+        now: Timestamp,
+    ) -> sqlx::Result<Vec<Call>> {
+        let known = self.known_calls(event).await?;
+        if !known.is_empty() {
+            return Ok(known);
+        }
+        // Without a key the owner is no customer of this API any more.
+        let query = "SELECT * FROM api_webhooks WHERE lower(owner) IN ($1, $2) AND disabled = 0 \
+                     AND EXISTS (SELECT 1 FROM api_keys WHERE api_keys.owner = api_webhooks.owner)";
+        let query = sqlx::query(query).bind(sender.as_str().to_ascii_lowercase()).bind(domain(sender));
+        let rows = self.database.fetch_all(query).await?;
+        let endpoints = rows.iter().map(Endpoint::from_row).collect::<sqlx::Result<Vec<_>>>()?;
+        let is_wanted = |endpoint: &Endpoint| {
+            endpoint.events.is_empty() || endpoint.events.iter().any(|wanted| wanted == kind)
+        };
+        let wanting: Vec<Endpoint> = endpoints.into_iter().filter(is_wanted).collect();
+        if wanting.is_empty() {
+            return Ok(Vec::new());
+        }
+        let name = event.to_owned();
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                let query = "INSERT INTO api_calls (event, webhook, created, due, tries) VALUES ($1, $2, $3, $3, 0) \
+                             ON CONFLICT DO NOTHING";
+                for endpoint in wanting {
+                    let query = sqlx::query(query).bind(&name).bind(endpoint.id).bind(millis(now));
+                    query.execute(&mut *connection).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await?;
+        self.known_calls(event).await
+    }
+
+    pub(crate) async fn known_calls(&self, event: &str) -> sqlx::Result<Vec<Call>> {
+        let rows = sqlx::query("SELECT * FROM api_calls WHERE event = $1").bind(event);
+        self.database.fetch_all(rows).await?.iter().map(Call::from_row).collect()
+    }
+
+    /// Has nobody else try this call before `until`. Gives `false` if somebody has it already.
+    pub(crate) async fn lease(&self, call: &Call, until: Timestamp) -> sqlx::Result<bool> {
+        let query =
+            "UPDATE api_calls SET due = $4, tries = tries + 1 WHERE event = $1 AND webhook = $2 AND due = $3";
+        let query =
+            sqlx::query(query).bind(&call.event).bind(&call.webhook).bind(call.due.map_or(OVER, millis));
+        Ok(self.database.execute(query.bind(millis(until))).await? > 0)
+    }
+
+    /// When a call is to be tried next; none: never again.
+    pub(crate) async fn set_due(&self, call: &Call, due: Option<Timestamp>) -> sqlx::Result<()> {
+        let query =
+            sqlx::query("UPDATE api_calls SET due = $3 WHERE event = $1 AND webhook = $2").bind(&call.event);
+        self.database.execute(query.bind(&call.webhook).bind(due.map_or(OVER, millis))).await?;
+        Ok(())
+    }
+
+    /// Forgets an event that all endpoints have, or never will.
+    pub(crate) async fn forget(&self, event: &str) -> sqlx::Result<()> {
+        self.database.execute(sqlx::query("DELETE FROM api_calls WHERE event = $1").bind(event)).await?;
+        Ok(())
+    }
+
+    /// How many calls wait for this endpoint.
+    pub(crate) async fn waiting(&self, webhook: &str) -> sqlx::Result<u64> {
+        let query = sqlx::query("SELECT COUNT(*) AS number FROM api_calls WHERE webhook = $1 AND due < $2")
+            .bind(webhook);
+        number(&self.database.fetch_all(query.bind(OVER)).await?)
+    }
+
+    /// Notes that an endpoint has taken an event.
+    pub(crate) async fn note_success(&self, endpoint: &Endpoint) -> sqlx::Result<()> {
+        // Mostly there is nothing to write.
+        if endpoint.failing.is_some() {
+            let query = "UPDATE api_webhooks SET failing = 0, failure = '' WHERE id = $1";
+            self.database.execute(sqlx::query(query).bind(&endpoint.id)).await?;
+        }
+        Ok(())
+    }
+
+    /// Notes why an endpoint has not taken an event, and since when it takes none.
+    pub(crate) async fn note_failure(&self, id: &str, failure: &str, now: Timestamp) -> sqlx::Result<()> {
+        let query = "UPDATE api_webhooks SET failure = $2, failing = CASE WHEN failing = 0 THEN $3 ELSE failing END WHERE id = $1";
+        self.database.execute(sqlx::query(query).bind(id).bind(failure).bind(millis(now))).await?;
+        Ok(())
+    }
+
+    /// Switches an endpoint off.
+    pub(crate) async fn disable(&self, id: &str, now: Timestamp) -> sqlx::Result<()> {
+        let query = sqlx::query("UPDATE api_webhooks SET disabled = $2 WHERE id = $1").bind(id);
+        self.database.execute(query.bind(millis(now))).await?;
+        self.end_all(id).await
+    }
+
+    async fn end_all(&self, webhook: &str) -> sqlx::Result<()> {
+        let query = sqlx::query("UPDATE api_calls SET due = $2 WHERE webhook = $1").bind(webhook);
+        self.database.execute(query.bind(OVER)).await?;
+        Ok(())
+    }
+}

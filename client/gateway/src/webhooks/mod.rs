@@ -1,0 +1,243 @@
+//! Tells customers' programs what has become of a mail.
+//!
+//! # Specification
+//!
+//! An event goes to each endpoint by itself: what one has taken it does not get again because another is dead. The task
+//! [`Call`](crate::model::Task::Call) of an event stays until each endpoint has it, or was given up ([`PAUSES`]).
+//!
+//! # Guarantees
+//!
+//! - Each endpoint gets each event at least once, and a repeat has the same id (`an_endpoint_that_fails_gets_it_again`).
+//! - A slow endpoint delays no other, and no other task: whoever does the task waits for [`MOMENT`] at most, and of one endpoint's calls no more than
+//!   [`ABREAST`] are under way (`a_slow_endpoint_delays_no_other`).
+
+mod guard;
+pub(crate) mod signature;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use fairpost::{Span, Timestamp};
+use futures::future::join_all;
+use rand::Rng as _;
+use reqwest::StatusCode;
+use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
+use tokio::time::timeout;
+
+use crate::model::{Event, Mail, Progress, Stage};
+use crate::store::Store;
+use crate::store::webhooks::{Call, Endpoint, Endpoints};
+use crate::vault::Vault;
+use crate::{config, metrics};
+use guard::{Caller, PATIENCE};
+
+/// The pause after each try, in seconds; after the last one, three days after the first try, the event is given up. As the Standard Webhooks
+/// specification has it.
+const PAUSES: [u64; 9] = [5, 300, 1800, 7200, 18_000, 36_000, 50_400, 72_000, 86_400];
+/// An endpoint that has taken nothing for so long is switched off.
+const LONGEST_FAILURE: Span = Span::from_seconds(3 * 86_400);
+/// The longest pause that an endpoint can ask for.
+const LONGEST_PAUSE: u64 = 86_400;
+/// How long whoever does the task waits for answers. Slower ones come in later.
+const MOMENT: Duration = Duration::from_secs(1);
+/// After so long a call without an answer is tried again: its gateway has died.
+const LEASE: Span = Span::from_seconds(PATIENCE.as_secs() + 10);
+/// So many calls of one endpoint are under way at most.
+const ABREAST: usize = 32;
+
+/// Calls customers' endpoints. A clone is cheap.
+#[derive(Clone)]
+pub struct Webhooks {
+    pub(crate) endpoints: Endpoints,
+    caller: Caller,
+    vault: Vault,
+    under_way: Arc<Mutex<HashMap<String, usize>>>,
+}
+
+impl Webhooks {
+    /// The endpoints in this store.
+    ///
+    /// # Errors
+    ///
+    /// When [`config::Api::internal_webhooks`] is malformed.
+    pub fn new(settings: Option<&config::Api>, store: &Store, vault: &Vault) -> anyhow::Result<Self> {
+        let internal = settings.map_or(&[][..], |settings| &settings.internal_webhooks);
+        let (endpoints, caller, vault) = (Endpoints::new(store), Caller::new(internal)?, vault.clone());
+        Ok(Self { endpoints, caller, vault, under_way: Arc::default() })
+    }
+
+    /// Why this URL may not be called, in a sentence for whoever named it.
+    pub(crate) fn check_url(&self, url: &str) -> Result<(), String> {
+        self.caller.client(url).map(drop)
+    }
+
+    /// Tries all endpoints whose turn it is.
+    pub(crate) async fn tell(&self, mail: &Mail, stage: Stage, now: Timestamp) -> anyhow::Result<Progress> {
+        let id = Event::id(&mail.id, stage);
+        let calls = self.endpoints.calls(&id, &Event::kind(stage), &mail.sender, now).await?;
+        let Some(created) = calls.iter().map(|call| call.created).min() else { return Ok(Progress::Done) };
+        let body: Arc<str> = serde_json::to_string(&Event::new(mail, stage, created))?.into();
+        let mut tries = Vec::new();
+        for call in calls.into_iter().filter(|call| call.due.is_some_and(|due| due <= now)) {
+            let Some(place) = Place::take(&self.under_way, &call.webhook) else {
+                // The longer the queue, the rarer each one in it asks.
+                let queue = self.endpoints.waiting(&call.webhook).await? / 4;
+                let pause = Span::from_seconds(1 + rand::thread_rng().gen_range(0..=queue));
+                self.endpoints.set_due(&call, Some(now.plus(pause))).await?;
+                continue;
+            };
+            if self.endpoints.lease(&call, now.plus(LEASE)).await? {
+                let (webhooks, body) = (self.clone(), Arc::clone(&body));
+                tries.push(tokio::spawn(async move {
+                    let _place = place;
+                    if let Err(error) = webhooks.attempt(&call, &body, now).await {
+                        tracing::error!(
+                            error = format!("{error:#}"),
+                            event = call.event,
+                            "a webhook was not called"
+                        );
+                    }
+                }));
+            }
+        }
+        // Those that take longer go on by themselves.
+        let _ = timeout(MOMENT, join_all(tries)).await;
+        match self.endpoints.known_calls(&id).await?.iter().filter_map(|call| call.due).min() {
+            Some(due) => Ok(Progress::Again(due)),
+            None => {
+                self.endpoints.forget(&id).await?;
+                Ok(Progress::Done)
+            }
+        }
+    }
+
+    /// Whether no call is under way.
+    #[cfg(test)]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.under_way.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Tries one endpoint, and notes what came of it.
+    async fn attempt(&self, call: &Call, body: &str, now: Timestamp) -> anyhow::Result<()> {
+        let endpoint =
+            self.endpoints.get(&call.webhook).await?.filter(|endpoint| endpoint.disabled.is_none());
+        let Some(endpoint) = endpoint else { return Ok(self.endpoints.set_due(call, None).await?) };
+        let posted = self.post(&endpoint, &call.event, body).await?;
+        metrics::webhook_called(posted.is_ok());
+        let Err(failure) = posted else {
+            self.endpoints.note_success(&endpoint).await?;
+            return Ok(self.endpoints.set_due(call, None).await?);
+        };
+        self.endpoints.note_failure(&endpoint.id, &failure.reason, now).await?;
+        let since = endpoint.failing.unwrap_or(now);
+        if failure.is_gone || now >= since.plus(LONGEST_FAILURE) {
+            tracing::info!(webhook = endpoint.id, reason = failure.reason, "a webhook is switched off");
+            return Ok(self.endpoints.disable(&endpoint.id, now).await?);
+        }
+        let pause = PAUSES.get(call.tries as usize).map(|pause| {
+            // Not all at once, when many have failed at once.
+            let pause = pause + rand::thread_rng().gen_range(0..=pause / 10);
+            Span::from_seconds(pause.max(failure.pause.min(LONGEST_PAUSE)))
+        });
+        Ok(self.endpoints.set_due(call, pause.map(|pause| now.plus(pause))).await?)
+    }
+
+    async fn post(
+        &self,
+        endpoint: &Endpoint,
+        event: &str,
+        body: &str,
+    ) -> anyhow::Result<Result<(), Failure>> {
+        let (client, url) = match self.caller.client(&endpoint.url) {
+            Ok(found) => found,
+            Err(reason) => return Ok(Err(Failure::new(reason))),
+        };
+        let secret = self.vault.decrypt(&endpoint.secret).context("the webhook's secret")?;
+        // The receiver compares it with its own clock: a later try has a later time.
+        let seconds = fairpost::now().seconds();
+        let signature = signature::sign(std::str::from_utf8(&secret)?, event, seconds, body);
+        let request = client
+            .post(url)
+            .header(CONTENT_TYPE, "application/json")
+            .header("webhook-id", event)
+            .header("webhook-timestamp", seconds)
+            .header("webhook-signature", signature.context("the webhook's secret can't be read")?)
+            .body(body.to_owned());
+        let response = match request.send().await {
+            Ok(response) => response,
+            Err(error) if error.is_timeout() => {
+                let reason = format!("There was no answer within {} s.", PATIENCE.as_secs());
+                return Ok(Err(Failure::new(reason)));
+            }
+            Err(error) => {
+                let mut cause: &dyn std::error::Error = &error;
+                while let Some(source) = cause.source() {
+                    cause = source;
+                }
+                return Ok(Err(Failure::new(cause.to_string())));
+            }
+        };
+        let status = response.status();
+        if status.is_success() {
+            return Ok(Ok(()));
+        }
+        let pause = response.headers().get(RETRY_AFTER).and_then(|pause| pause.to_str().ok()?.parse().ok());
+        let advice = if status.is_redirection() {
+            ": redirects are not followed, so name the new address"
+        } else {
+            ""
+        };
+        Ok(Err(Failure {
+            is_gone: status == StatusCode::GONE,
+            pause: pause.unwrap_or_default(),
+            ..Failure::new(format!("The answer was {status}{advice}."))
+        }))
+    }
+}
+
+/// Why an endpoint has not taken an event.
+struct Failure {
+    reason: String,
+    /// It wants no more events.
+    is_gone: bool,
+    /// How many seconds it wants to be left alone.
+    pause: u64,
+}
+
+impl Failure {
+    fn new(reason: String) -> Self {
+        Self { reason: reason.chars().take(300).collect(), is_gone: false, pause: 0 }
+    }
+}
+
+/// One of the calls of an endpoint that may be under way.
+struct Place {
+    under_way: Arc<Mutex<HashMap<String, usize>>>,
+    webhook: String,
+}
+
+impl Place {
+    fn take(under_way: &Arc<Mutex<HashMap<String, usize>>>, webhook: &str) -> Option<Self> {
+        let mut numbers = under_way.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = numbers.entry(webhook.to_owned()).or_default();
+        if *number >= ABREAST {
+            return None;
+        }
+        *number += 1;
+        Some(Self { under_way: Arc::clone(under_way), webhook: webhook.to_owned() })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut numbers = self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(number) = numbers.get_mut(&self.webhook) {
+            *number -= 1;
+            if *number == 0 {
+                numbers.remove(&self.webhook);
+            }
+        }
+    }
+}

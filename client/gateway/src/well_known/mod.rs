@@ -1,0 +1,110 @@
+//! This provider's directory: its customers' cards, for whoever asks.
+
+mod mailboxes;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Router, serve as serve_http};
+use fairpost::Address;
+use serde::Deserialize;
+use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
+
+use crate::Gateway;
+use crate::cards::PATH;
+use crate::model::address_hash;
+use mailboxes::Mailboxes;
+
+/// Answers until the gateway ends.
+///
+/// # Errors
+///
+/// When the port fails.
+pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    let stopping = gateway.stopping();
+    Ok(serve_http(listener, router(gateway)).with_graceful_shutdown(stopping).await?)
+}
+
+fn router(gateway: Arc<Gateway>) -> Router {
+    let mailboxes = gateway.config.directory.as_ref().and_then(|settings| settings.mailboxes.as_deref());
+    let directory = Directory { mailboxes: mailboxes.map(|path| Arc::new(Mailboxes::new(path))), gateway };
+    Router::new().route(&format!("{PATH}/{{hash}}"), get(answer)).with_state(Arc::new(directory))
+}
+
+struct Directory {
+    gateway: Arc<Gateway>,
+    mailboxes: Option<Arc<Mailboxes>>,
+}
+
+#[derive(Deserialize)]
+struct Question {
+    /// The part before the @, as it was typed.
+    l: Option<String>,
+}
+
+async fn answer(
+    State(directory): State<Arc<Directory>>,
+    Path(hash): Path<String>,
+    Query(question): Query<Question>,
+) -> Response {
+    match directory.find(&hash, question.l.as_deref()).await {
+        Ok(Some(card)) => {
+            let header =
+                [(CONTENT_TYPE, "text/plain; charset=us-ascii"), (CACHE_CONTROL, "public, max-age=3600")];
+            (header, card).into_response()
+        }
+        Ok(None) => {
+            let header = [(CACHE_CONTROL, "public, max-age=600")];
+            (StatusCode::NOT_FOUND, header, "There is no card for this address.\n").into_response()
+        }
+        Err(error) => {
+            tracing::error!("a customer's card can't be given: {error:#}");
+            (StatusCode::SERVICE_UNAVAILABLE, "Try again later.\n").into_response()
+        }
+    }
+}
+
+impl Directory {
+    /// The card of the customer whose address has this hash.
+    async fn find(&self, hash: &str, typed: Option<&str>) -> anyhow::Result<Option<String>> {
+        let hash = hash.to_ascii_lowercase();
+        let customers = self.gateway.store.customers_by_hash(&hash).await?;
+        let is_typed = |address: &str| address.rsplit_once('@').map(|(local, _)| local) == typed;
+        let as_typed = customers.iter().find(|customer| is_typed(customer.address.as_str()));
+        let found = match as_typed.or(customers.first()) {
+            Some(customer) => Some(customer.address.clone()),
+            None => self.mailbox(&hash, typed).await?,
+        };
+        let Some(address) = found else { return Ok(None) };
+        // The provider may have given up the domain.
+        if !self.gateway.config.is_customer(&address) {
+            return Ok(None);
+        }
+        let identity = self.gateway.customers.identity(&address).await?;
+        Ok(Some(identity.card(fairpost::now())?))
+    }
+
+    /// The address with this hash, if it is a mailbox's. It is written in small letters, as nobody knows better.
+    async fn mailbox(&self, hash: &str, typed: Option<&str>) -> anyhow::Result<Option<Address>> {
+        let (Some(mailboxes), Some(typed)) = (&self.mailboxes, typed) else { return Ok(None) };
+        let written = self
+            .gateway
+            .config
+            .customers
+            .iter()
+            .map(|domain| format!("{typed}@{domain}").to_ascii_lowercase());
+        let mut addresses = written.filter_map(|address| Address::parse(&address).ok());
+        let Some(address) = addresses.find(|address| address_hash(address) == hash) else {
+            return Ok(None);
+        };
+        let mailboxes = Arc::clone(mailboxes);
+        spawn_blocking(move || Ok(mailboxes.contain(&address)?.then_some(address))).await?
+    }
+}

@@ -1,0 +1,170 @@
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::{Request, StatusCode};
+use axum::response::Redirect;
+use axum::routing::get;
+use fairpost::{Card, Identity};
+use tokio::net::TcpListener;
+use tower::ServiceExt as _;
+
+use super::*;
+use crate::Config;
+use crate::certify::find_card;
+use crate::testing::Provider;
+
+fn address(text: &str) -> Address {
+    Address::parse(text).unwrap()
+}
+
+/// A gateway that asks at this address for the cards of `example.net`.
+async fn asking(provider: &Provider, listener: &TcpListener) -> Arc<Gateway> {
+    let place = listener.local_addr().unwrap();
+    let line = format!("cards.directories = {{ 'Example.net' = 'http://{place}' }}");
+    Gateway::open(provider.config(&line)).await.unwrap()
+}
+
+/// The same, where these answers are given.
+async fn answered(provider: &Provider, routes: Router) -> Arc<Gateway> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let gateway = asking(provider, &listener).await;
+    tokio::spawn(async move { axum::serve(listener, routes).await });
+    gateway
+}
+
+#[tokio::test]
+async fn providers_find_each_others_cards() {
+    let provider = Provider::new();
+    let config = Config { customers: vec!["example.net".to_owned()], ..provider.config("data = 'other'") };
+    let other = Gateway::open(config).await.unwrap();
+    let ben = other.customers.identity(&address("ben@example.net")).await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let gateway = asking(&provider, &listener).await;
+    let server = tokio::spawn(serve(Arc::clone(&other), listener));
+
+    for written in ["ben@example.net", "Ben@example.net"] {
+        let card = find_card(&gateway, &address(written)).await.unwrap().unwrap();
+        assert_eq!((card.address(), card.key_id()), (ben.address(), ben.key_id()));
+    }
+    assert!(find_card(&gateway, &address("carol@example.net")).await.unwrap().is_none());
+
+    // What was answered counts for a while; a new question waits until the directory is back.
+    other.stop();
+    server.await.unwrap().unwrap();
+    assert!(find_card(&gateway, &address("ben@example.net")).await.unwrap().is_some());
+    assert!(find_card(&gateway, &address("carol@example.net")).await.unwrap().is_none());
+    let error = find_card(&gateway, &address("dave@example.net")).await.unwrap_err().to_string();
+    assert!(error.contains("the card directory of example.net does not answer"), "{error}");
+}
+
+#[tokio::test]
+async fn customers_write_to_each_other_with_cards() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let carol = address("carol@example.com");
+    assert!(find_card(&gateway, &carol).await.unwrap().is_none());
+    gateway.customers.identity(&carol).await.unwrap();
+    let card = find_card(&gateway, &carol).await.unwrap().unwrap();
+    assert_eq!(card.key_id(), gateway.customers.identity(&carol).await.unwrap().key_id());
+}
+
+#[tokio::test]
+async fn cards_in_the_folder_count() {
+    let provider = Provider::new();
+    let folder = provider.folder.path().join("cards");
+    std::fs::create_dir(&folder).unwrap();
+    let ben = provider.certified("ben@example.net");
+    let text = ben.card(fairpost::now()).unwrap().replace('\n', "\r\n");
+    std::fs::write(folder.join("Ben's card.txt"), format!("\u{feff}Hello,\r\n{text}")).unwrap();
+    std::fs::write(folder.join("notes"), "no card").unwrap();
+    let gateway = provider.gateway().await;
+    let found = find_card(&gateway, &address("Ben@example.net")).await.unwrap().unwrap();
+    assert_eq!(found.key_id(), ben.key_id());
+}
+
+#[tokio::test]
+async fn providers_need_not_be_asked() {
+    let provider = Provider::new();
+    let gateway = Gateway::open(provider.config("cards.ask_providers = false")).await.unwrap();
+    assert!(find_card(&gateway, &address("ben@example.net")).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn a_card_without_a_believed_authority_is_none() {
+    let (provider, stranger) = (Provider::new(), Provider::new());
+    let card = stranger.certified("ben@example.net").card(fairpost::now()).unwrap();
+    let routes = Router::new().fallback(get(move || async move { card }));
+    let gateway = answered(&provider, routes).await;
+    assert!(find_card(&gateway, &address("ben@example.net")).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn what_is_no_answer_is_not_taken() {
+    let provider = Provider::new();
+    let others: Identity = provider.certified("carol@example.net");
+    let card = others.card(fairpost::now()).unwrap();
+    let card_elsewhere = card.clone();
+    for (routes, words) in [
+        (Router::new().fallback(get(|| async { StatusCode::INTERNAL_SERVER_ERROR })), "500"),
+        (Router::new().fallback(get(|| async { "Welcome!" })), "the card"),
+        (Router::new().fallback(get(move || async { card })), "it gives the card of carol@example.net"),
+        (Router::new().fallback(get(|| async { "x".repeat(1024 * 1024) })), "more than 65536 bytes"),
+        (
+            Router::new()
+                .route("/card", get(move || async { card_elsewhere }))
+                .fallback(get(|| async { Redirect::to("/card") })),
+            "303",
+        ),
+    ] {
+        let gateway = answered(&provider, routes).await;
+        for _ in 0..2 {
+            let error = find_card(&gateway, &address("ben@example.net")).await.unwrap_err().to_string();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_directory_has_customers_with_identities() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let anna = gateway.customers.identity(&address("anna@example.org")).await.unwrap();
+    let ask = |address: &str, question: &str| {
+        let uri = format!("{PATH}/{}{question}", address_hash(&Address::parse(address).unwrap()));
+        let request = Request::builder().uri(uri).body(axum::body::Body::empty()).unwrap();
+        router(Arc::clone(&gateway)).oneshot(request)
+    };
+    for question in ["?l=anna", "?l=Anna", "", "?l=anna&later=1"] {
+        let answer = ask("Anna@example.org", question).await.unwrap();
+        assert_eq!(answer.status(), StatusCode::OK);
+        assert_eq!(answer.headers()["cache-control"], "public, max-age=3600");
+        let text = axum::body::to_bytes(answer.into_body(), usize::MAX).await.unwrap();
+        assert_eq!(Card::parse(std::str::from_utf8(&text).unwrap()).unwrap().key_id(), anna.key_id());
+    }
+    assert_eq!(ask("ben@example.org", "?l=ben").await.unwrap().status(), StatusCode::NOT_FOUND);
+    // Nobody outside has identities made.
+    assert_eq!(gateway.customers.list().await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_mailbox_has_a_card_when_asked_for() {
+    let provider = Provider::new();
+    std::fs::write(provider.folder.path().join("mailboxes"), "ben@example.com example.com/ben/\n").unwrap();
+    let config = provider.config("[directory]\nlisten = '127.0.0.1:0'\nmailboxes = 'mailboxes'");
+    let gateway = Gateway::open(config).await.unwrap();
+    for (address, status) in
+        [("Ben@example.com", StatusCode::OK), ("carol@example.com", StatusCode::NOT_FOUND)]
+    {
+        let address = Address::parse(address).unwrap();
+        let local = address.as_str().split('@').next().unwrap();
+        let uri = format!("{PATH}/{}?l={local}", address_hash(&address));
+        let request = Request::builder().uri(uri).body(axum::body::Body::empty()).unwrap();
+        let answer = router(Arc::clone(&gateway)).oneshot(request).await.unwrap();
+        assert_eq!(answer.status(), status, "{address}");
+    }
+    let customers = gateway.customers.list().await.unwrap();
+    assert_eq!(
+        customers.iter().map(|(customer, _)| customer.address.as_str()).collect::<Vec<_>>(),
+        ["ben@example.com"]
+    );
+}
