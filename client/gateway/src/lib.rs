@@ -35,6 +35,8 @@ pub mod config;
 pub mod customers;
 pub mod demo;
 pub mod directory;
+#[allow(dead_code)]
+mod dsn;
 pub mod files;
 pub mod gateway;
 mod internet;

@@ -1,0 +1,129 @@
+//! Finds the failed addresses and the reason in the free text of a report.
+
+use std::collections::HashSet;
+
+use super::address;
+use super::parts::Parts;
+
+/// Words after which an address is a sender, a help desk or the alias that was expanded, not a failed recipient.
+const NOT_RECIPIENT: &[&str] = &["from", "sender", "contact", "von", "message-id", "id", "reply-to", "cc"];
+/// A reason has at most this many lines.
+const REASON_LINES: usize = 8;
+
+/// The address that failed, if the report names addresses and the recipient is not among them.
+pub(super) fn branch(parts: &Parts, recipient: &str) -> Option<String> {
+    let (mut listed, mut mentioned) = (Vec::new(), Vec::new());
+    let mut excluded = HashSet::new();
+    let mut previous = "";
+    for line in parts.text.lines() {
+        let label = line.split_once(':').map(|(label, _)| label.trim().to_ascii_lowercase());
+        // Such lines describe the original, whose `To` is the alias even if only a branch failed.
+        if label.is_some_and(|label| ["from", "to", "subject"].contains(&label.as_str())) {
+            continue;
+        }
+        for (index, word) in words(line).enumerate() {
+            let is_excluded = NOT_RECIPIENT.iter().any(|known| previous.eq_ignore_ascii_case(known));
+            previous = word;
+            let is_address =
+                word.split_once('@').is_some_and(|(local, domain)| !local.is_empty() && !domain.is_empty());
+            if !is_address {
+                continue;
+            }
+            let found = address::normalize(word);
+            if is_excluded {
+                excluded.insert(found);
+                continue;
+            }
+            let is_party =
+                found == parts.to || parts.from.as_ref() == Some(&found) || found.starts_with("postmaster@");
+            if !is_party || found == recipient {
+                if index == 0 { &mut listed } else { &mut mentioned }.push(found);
+            }
+        }
+    }
+    // Bilingual reports repeat the help desk's address after words that are not known here.
+    mentioned.retain(|found| !excluded.contains(found));
+    // Reports list failed addresses at the start of a line. Other mentions count only if there is no such list.
+    let named =
+        [&parts.failed_recipients, &listed, &mentioned].into_iter().find(|named| !named.is_empty())?;
+    let is_other = |name: &String| address::is_mailbox(name) && !address::is_same(name, recipient);
+    named.first().filter(|_| named.iter().all(is_other)).cloned()
+}
+
+/// The runs of characters that may form an address. Scripts without spaces put other text right beside one.
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    let is_inside = |c: char| c.is_alphanumeric() && c < '\u{2e80}' || "@.-_+='/&%#".contains(c);
+    let words = line.split(move |c| !is_inside(c)).map(|word| word.trim_matches(['.', '-', '\'', '=', '#']));
+    words.flat_map(|word| word.split("...")).filter(|word| !word.is_empty())
+}
+
+/// The first digit of the first SMTP reply code (`550`) or enhanced status code (`5.1.1`) for an error in a line.
+pub(super) fn code_class(line: &str) -> Option<u8> {
+    let mut tokens = line
+        .split(|c: char| c.is_whitespace() || "()[],;:#".contains(c))
+        .filter(|token| !token.is_empty())
+        .peekable();
+    while let Some(token) = tokens.next() {
+        let is_quantity = tokens.peek().is_some_and(|unit| {
+            ["bytes", "kb", "mb", "seconds", "minutes"]
+                .iter()
+                .any(|known| unit.trim_end_matches('.').eq_ignore_ascii_case(known))
+        });
+        let (class, rest) = token.trim_end_matches('.').as_bytes().split_first().unwrap_or((&0, &[]));
+        let is_code = match rest {
+            [b'0'..=b'7', b'0'..=b'9'] => !is_quantity,
+            // A line of a multi-line reply.
+            [b'0'..=b'7', b'0'..=b'9', b'-', b'4' | b'5', b'.', ..] => true,
+            [b'0'..=b'7', b'0'..=b'9', b'-', next, ..] => next.is_ascii_alphabetic(),
+            [b'.', b'0'..=b'7', b'.', detail @ ..] => {
+                detail.len() <= 3 && detail.iter().all(u8::is_ascii_digit)
+            }
+            _ => false,
+        };
+        if is_code && matches!(class, b'4' | b'5') {
+            return Some(*class);
+        }
+    }
+    None
+}
+
+/// What `text` says about `address`: the paragraph from the next SMTP reply on, or what follows the address in a list.
+pub(super) fn explanation(text: &str, address: &str) -> Option<String> {
+    let lines: Vec<&str> = text.lines().map(str::trim).collect();
+    let is_it = |word: &str| word.to_lowercase() == address;
+    let listed = lines.iter().position(|line| words(line).next().is_some_and(is_it));
+    let paragraph = |start: usize| {
+        let mut taken: Vec<&str> = Vec::new();
+        for line in lines.iter().skip(start) {
+            // A paragraph that ends with a colon only announces the reason.
+            let is_complete = taken.last().is_some_and(|last| !last.ends_with(':'));
+            if has_words(line) && taken.len() < REASON_LINES {
+                taken.push(line);
+            } else if is_complete {
+                break;
+            }
+        }
+        taken.join(" ")
+    };
+    let reply_from =
+        |start| lines.iter().enumerate().skip(start).find(|(_, line)| code_class(line).is_some());
+    if let Some((reply, _)) = listed.and_then(reply_from).or_else(|| reply_from(0)) {
+        return Some(paragraph(reply));
+    }
+    let listed = listed?;
+    let is_alone =
+        lines.get(listed).is_some_and(|line| words(line).all(|word| is_it(word) || word == "mailto"));
+    Some(paragraph(listed + usize::from(is_alone))).filter(|paragraph| !paragraph.is_empty())
+}
+
+/// The best reason that a report without status fields gives: the explanation, or else all its text, or its subject.
+pub(super) fn reason(text: &str, address: &str, subject: &str) -> String {
+    explanation(text, address).unwrap_or_else(|| {
+        let lines: Vec<&str> = text.lines().filter(|line| has_words(line)).collect();
+        if lines.is_empty() { subject.to_owned() } else { lines.join(" ") }
+    })
+}
+
+fn has_words(line: &str) -> bool {
+    line.contains(char::is_alphanumeric)
+}

@@ -1,0 +1,143 @@
+//! Classifies mail to a return path: delivery status notifications (RFC 3464, RFC 6533), free-text bounces and replies.
+//!
+//! A false failure withdraws a certified mail, whereas an unrecognised one still reaches the sender. So only what a
+//! mail system says in its own words counts, and conflicting evidence gives [`Report::Unknown`]. Time is linear in the
+//! input.
+//!
+//! | module | task |
+//! |---|---|
+//! | `parts` | separates the report from the returned original, also in damaged MIME |
+//! | `origin` | tells mail systems from people and autoresponders |
+//! | `status` | reads the machine-readable per-recipient fields |
+//! | `prose` | decides what a free-text report says, using `phrases` |
+//! | `details` | finds the failed addresses and the reason in free text |
+//! | `address` | normalises and compares addresses |
+
+mod address;
+mod details;
+mod origin;
+mod parts;
+mod phrases;
+mod prose;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use origin::Origin;
+use parts::Parts;
+use prose::Prose;
+use status::Entry;
+
+const MAX_REASON_CHARS: usize = 500;
+
+/// What a mail to the return path says. Every string is one non-empty line of at most 500 characters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Report {
+    /// Delivery to the recipient failed permanently, or the report names nobody else. Holds the server's reason.
+    Failed(String),
+    /// Delivery failed for another address only: a branch of an alias, list or forward. Others may have arrived.
+    BranchFailed { address: String, reason: String },
+    /// Delivery is still being retried. Holds the server's reason.
+    Delayed(String),
+    /// Delivered, relayed or expanded, or a disposition notification.
+    Success,
+    /// An out-of-office notice, or another reply by a person or a program.
+    AutoReply,
+    /// It looks like a report, and is not understood.
+    Unknown,
+}
+
+/// The outcome of a delivery attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Failed,
+    Delayed,
+    Delivered,
+}
+
+/// Classifies `mail`, which may be truncated, as a response to a mail that was sent to `recipient`.
+pub(crate) fn classify(mail: &[u8], recipient: &str) -> Report {
+    let recipient = address::normalize(recipient);
+    let parts = Parts::split(mail);
+    let origin = Origin::of(&parts, &recipient);
+    if origin == Origin::Correspondent {
+        return Report::AutoReply;
+    }
+    let prose = Prose::new(&parts);
+    match parts.report_type.as_deref() {
+        // Sieve's `reject` sends a disposition notification (RFC 5429), which must not pass as a success.
+        Some(parts::DISPOSITION) if prose.is_sieve_rejection() => return Report::Unknown,
+        Some(parts::DISPOSITION) => return Report::Success,
+        Some(parts::FEEDBACK) => return Report::Unknown,
+        _ if origin == Origin::Uncertain => return Report::Unknown,
+        _ => {}
+    }
+    let entries = status::entries(&parts.status);
+    let entries = if entries.is_empty() { status::entries(&parts.text) } else { entries };
+    from_entries(&entries, &parts, &prose, &recipient)
+        .unwrap_or_else(|| from_prose(&entries, &parts, &prose, &recipient))
+}
+
+/// The report according to the status fields, if they state an outcome.
+fn from_entries(entries: &[Entry], parts: &Parts, prose: &Prose, recipient: &str) -> Option<Report> {
+    // Some servers write `Action: failed` for an attempt that they will repeat.
+    let is_warning = prose.outcome() == Some(Outcome::Delayed)
+        && entries.iter().all(|entry| entry.outcome() != Some(Outcome::Delayed) && entry.is_transient());
+    let with = |wanted| {
+        entries.iter().filter(move |entry| match entry.outcome() {
+            Some(Outcome::Failed) if is_warning => wanted == Outcome::Delayed,
+            outcome => outcome == Some(wanted),
+        })
+    };
+    let reason = |entry: &Entry| one_line(&entry.reason(&parts.text));
+    if let Some(entry) = with(Outcome::Failed).find(|entry| entry.branch(recipient).is_none()) {
+        return Some(Report::Failed(reason(entry)));
+    }
+    if let Some((entry, address)) =
+        with(Outcome::Failed).find_map(|entry| Some((entry, entry.branch(recipient)?)))
+    {
+        return Some(Report::BranchFailed { address: one_line(&address), reason: reason(entry) });
+    }
+    if let Some(entry) = with(Outcome::Delayed).min_by_key(|entry| entry.branch(recipient).is_some()) {
+        return Some(Report::Delayed(reason(entry)));
+    }
+    with(Outcome::Delivered).next().map(|_| Report::Success)
+}
+
+/// The report according to the text. Status fields without an outcome still say whom it is about.
+fn from_prose(entries: &[Entry], parts: &Parts, prose: &Prose, recipient: &str) -> Report {
+    let reason = |address: &str| one_line(&details::reason(&parts.text, address, &parts.subject));
+    match prose.outcome() {
+        Some(Outcome::Failed) => {
+            let branch = if entries.is_empty() {
+                details::branch(parts, recipient)
+            } else {
+                let branches: Option<Vec<_>> = entries.iter().map(|entry| entry.branch(recipient)).collect();
+                branches.and_then(|branches| branches.into_iter().next())
+            };
+            match branch {
+                Some(address) => {
+                    Report::BranchFailed { reason: reason(&address), address: one_line(&address) }
+                }
+                None => Report::Failed(reason(recipient)),
+            }
+        }
+        Some(Outcome::Delayed) => Report::Delayed(reason(recipient)),
+        Some(Outcome::Delivered) => Report::Success,
+        None => Report::Unknown,
+    }
+}
+
+/// Makes an outsider's text fit for a log line, a page or a certificate.
+fn one_line(text: &str) -> String {
+    // Bidirectional controls could reorder the text around the quotation.
+    let is_gap = |c: char| {
+        c.is_whitespace()
+            || c.is_control()
+            || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let words = text.split(is_gap).filter(|word| !word.is_empty());
+    let line: String =
+        words.flat_map(|word| " ".chars().chain(word.chars())).skip(1).take(MAX_REASON_CHARS).collect();
+    if line.is_empty() { "no reason was given".to_owned() } else { line.trim_end().to_owned() }
+}
