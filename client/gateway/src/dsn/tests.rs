@@ -231,6 +231,7 @@ fn returned_original_never_counts() {
     for mail in [
         undecided.replace("ORIGINAL", &original),
         undecided.replace("ORIGINAL", &original).replace("boundary=B", "boundary=other"),
+        undecided.replace("About your mail.", "").replace("ORIGINAL", "--B\n\nThis is a permanent error."),
         plain(DAEMON, "Notice", &format!("----- Original message -----\n{original}")),
         plain(DAEMON, "Notice", &format!("Hello\n\nReceived: by mx\n{original}")),
         plain(DAEMON, "Notice", "> This is a permanent error."),
