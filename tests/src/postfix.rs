@@ -26,6 +26,10 @@ use dkim::Signer;
 pub const PASSWORD: &str = "secret";
 /// Whose mailbox is full.
 pub const FULL: &str = "full@example.net";
+/// An alias that keeps its mail, and forwards a copy to [`COPY`].
+pub const FORWARDS: &str = "forwards@example.com";
+/// Gets a copy of the mail to [`FORWARDS`].
+pub const COPY: &str = "copy@example.com";
 
 /// Whose mails OpenDKIM signs: the customers', and the gateway.
 const SIGNED: &str = "example.org, example.com, certified.example.org";

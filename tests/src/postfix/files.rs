@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use super::{PASSWORD, Ports};
+use super::{COPY, FORWARDS, PASSWORD, Ports};
 
 /// A file of `ops/postfix`.
 pub(super) fn read_shipped(name: &str) -> anyhow::Result<String> {
@@ -42,6 +42,7 @@ data_directory = {path}/data
 maillog_file = {path}/postfix.log
 maillog_file_prefixes = {path}
 myhostname = mx.example.org
+myorigin = example.org
 mydestination =
 mynetworks = 127.0.0.0/8
 inet_interfaces = 127.0.0.1
@@ -60,13 +61,17 @@ maximal_backoff_time = 1s
 ",
         ports.mailboxes
     );
-    Ok(own + &shipped("main.cf", folder, ports)?)
+    let aliases = "\nvirtual_alias_maps = ";
+    let with_forward = format!("{aliases}inline:{{ {{ {FORWARDS} = {FORWARDS}, {COPY} }} }}, ");
+    Ok(own + &shipped("main.cf", folder, ports)?.replace(aliases, &with_forward))
 }
 
 pub(super) fn master_cf(folder: &Path, ports: &Ports) -> anyhow::Result<String> {
+    // The options for port 25 ship as a comment.
+    let inbound = shipped("master-inbound.cf", folder, ports)?;
+    let options: Vec<&str> = inbound.lines().filter_map(|line| line.strip_prefix("#   -o ")).collect();
     let own = format!(
-        "{} inet n - n - - smtpd
-  -o content_filter=fairpost:[127.0.0.1]:{}
+        "{} inet n - n - - smtpd -o {}
 cleanup unix n - n - 0 cleanup
 qmgr unix n - n 300 1 qmgr
 tlsmgr unix - - n 1000? 1 tlsmgr
@@ -89,9 +94,9 @@ scache unix - - n - 1 scache
 postlog unix-dgram n - n - 1 postlogd
 ",
         ports.outside,
-        ports.inbound.port()
+        options.join(" -o ")
     );
-    Ok(own + &shipped("master.cf", folder, ports)? + &shipped("master-inbound.cf", folder, ports)?)
+    Ok(own + &shipped("master.cf", folder, ports)? + &inbound)
 }
 
 pub(super) fn dovecot_conf(folder: &Path, ports: &Ports) -> String {

@@ -8,6 +8,7 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::sealed::{self, Access, Salt, Sealing};
 use fairpost_proto::terms::Terms;
+use fairpost_tests::postfix::{COPY, FORWARDS};
 use fairpost_tests::{People, certified, run};
 use rand::rngs::OsRng;
 
@@ -36,6 +37,41 @@ async fn customers_get_others_mails_with_their_own_link() {
     let arrived = arrived.iter().find(|mail| mail.contains(&page)).expect("a mail with a link");
     assert_eq!(SealedMail::read(arrived.as_bytes()).unwrap().exchange(), sealed.exchange);
     assert!(arrived.contains("Return-Path: <eve@example.net>"), "{arrived}");
+}
+
+const NOTE: &str = "From: eve@example.net\r\nSubject: Note\r\n\r\nHello\r\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filtered_mail_has_its_aliases_expanded_once() {
+    let site = Site::start().await;
+    site.mails.hand_in("eve@example.net", &[FORWARDS], NOTE).await.unwrap();
+    site.mails.arrived(FORWARDS, 1).await.unwrap();
+    site.mails.idle().await.unwrap();
+    assert_eq!([FORWARDS, COPY].map(|address| site.mails.mailbox(address).len()), [1, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_domain_accepts_only_known_addresses() {
+    let site = Site::start().await;
+    let hand_in = async |from: &str, local: &str| {
+        site.mails.hand_in(from, &[&format!("{local}@certified.example.org")], NOTE).await
+    };
+    let id = "0123456789abcdef".repeat(2);
+    for local in ["bounce", &format!("bounce+{id}"), &format!("code+{id}")] {
+        hand_in("<>", local).await.unwrap();
+    }
+    for local in ["nobody", "code", "bounce+1", &format!("bounce+{id}0")] {
+        let refused = hand_in("eve@example.net", local).await.unwrap_err().to_string();
+        assert!(refused.contains("550 5.1.1"), "{refused}");
+    }
+    for local in ["postmaster", "abuse"] {
+        hand_in("eve@example.net", local).await.unwrap();
+    }
+    site.mails.arrived("postmaster@example.org", 2).await.unwrap();
+
+    // On the certified port the content filter would take it to the gateway, before any alias applies.
+    let refused = site.mails.submit("anna@example.org", &["postmaster@certified.example.org"], NOTE).await;
+    assert!(refused.unwrap_err().to_string().contains("no certified mail to the gateway"));
 }
 
 /// The sealed part of a mail that its sender has signed, with something else locked in it.

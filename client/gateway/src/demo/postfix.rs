@@ -131,6 +131,7 @@ fn master(ports: Ports) -> String {
     let kept =
         kept.replace("127.0.0.1:10026", &ports.back.to_string()).replace("[127.0.0.1]:10025", &gateway);
     let kept = kept.replace("permit_sasl_authenticated", "permit_mynetworks");
+    let kept = kept.replace("certified.example.org", GATEWAY);
     let kept = kept.replace("smtpd_milters=inet:127.0.0.1:8891", "smtpd_milters=");
     format!("{}\n{kept}\n", SERVICES.trim_start())
 }
