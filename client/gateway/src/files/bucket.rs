@@ -1,6 +1,9 @@
 //! Files in an S3 bucket: Amazon's, or any server that speaks its protocol.
 
+mod inspect;
 mod keys;
+#[cfg(test)]
+mod tests;
 mod upload;
 
 use std::io::{Seek as _, Write as _};
@@ -32,6 +35,8 @@ const PIECE: usize = 256 * 1024;
 const MAX_ERROR: usize = 16 * 1024;
 /// The file that is written and removed to see whether that works.
 const PROBE: &str = "fairpost-gateway-probe";
+/// A name that is never written, to see how the server reports a missing object.
+const ABSENT: &str = "fairpost-gateway-absent";
 
 #[derive(Debug)]
 pub(super) struct Bucket {
@@ -43,17 +48,29 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    pub(super) async fn open(place: &str, keys: Keys) -> anyhow::Result<Self> {
+    /// Sends no request.
+    fn new(place: &str, keys: Keys) -> anyhow::Result<Self> {
         let (bucket, prefix) = read(place).with_context(|| format!("files: {place}"))?;
         // A redirect would be signed for another place.
         let client = Client::builder().redirect(redirect::Policy::none());
         let client = client.connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT).build()?;
-        let opened = Self { bucket, prefix, keys, client };
+        Ok(Self { bucket, prefix, keys, client })
+    }
+
+    pub(super) async fn open(place: &str, keys: Keys) -> anyhow::Result<Self> {
+        let opened = Self::new(place, keys)?;
         let probe = async {
             opened.put(PROBE, spawn_blocking(|| Spool::of(PROBE.as_bytes())).await??).await?;
             opened.remove(PROBE).await
         };
         probe.await.with_context(|| format!("files: {place} can't be written"))?;
+        // Neither problem stops the start: recipients must still be able to accept before their deadlines.
+        if let Err(error) = opened.get(ABSENT).await {
+            tracing::error!("files: {place}: delivery certificates cannot be made: {error:#}");
+        }
+        if let Some(path) = opened.keys.file().filter(|path| keys::is_exposed(path).unwrap_or(false)) {
+            tracing::warn!("other users can access the S3 credentials: run `chmod 600 {}`", path.display());
+        }
         Ok(opened)
     }
 
@@ -73,11 +90,18 @@ impl Bucket {
             self.client.get(GetObject::new(&self.bucket, Some(credentials), &key).sign(VALIDITY))
         });
         let answer = answer.await?;
-        let is_missing = answer.status() == StatusCode::NOT_FOUND;
+        let status = answer.status();
         match check(answer).await {
             Ok(answer) => Ok(Some(download(answer).await?)),
             // The bucket itself may be missing, which is an error.
-            Err(error) if is_missing && !error.to_string().contains("NoSuchBucket") => Ok(None),
+            Err(error) if status == StatusCode::NOT_FOUND && !error.to_string().contains("NoSuchBucket") => Ok(None),
+            // An object that exists and is denied gets the same answer, so this must not pass as "missing".
+            Err(error) if status == StatusCode::FORBIDDEN && error.to_string().contains("AccessDenied") => {
+                Err(error.context(
+                    "reading requires s3:GetObject, and s3:ListBucket on the bucket, without which S3 answers 403 \
+                     for a missing object",
+                ))
+            }
             Err(error) => Err(error),
         }
     }

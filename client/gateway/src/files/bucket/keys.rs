@@ -2,10 +2,15 @@
 
 use std::env;
 use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use rusty_s3::Credentials;
+
+/// The file that the systemd unit names. It is the default too, so that commands in a shell find the same keys.
+const DEFAULT_FILE: &str = "/etc/fairpost-gateway/s3.credentials";
 
 /// Where the keys are.
 #[derive(Clone, Debug)]
@@ -24,14 +29,20 @@ impl Keys {
             return Ok(Self::Known(credentials));
         }
         let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-        let own = || variable("HOME").map(|home| Path::new(&home).join(".aws/credentials"));
-        let path = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(own);
-        let path = path.context(
-            "files: an S3 bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment, or a file with them, which \
-             AWS_SHARED_CREDENTIALS_FILE names",
-        )?;
+        let named = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
+        let path = choose_file(named, Path::new(DEFAULT_FILE), variable("HOME").as_deref().map(Path::new));
         let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
-        Ok(Self::File { path, profile })
+        let keys = Self::File { path, profile };
+        keys.read().context("files: an S3 bucket requires credentials")?;
+        Ok(keys)
+    }
+
+    /// The credentials file, unless the keys come from the environment.
+    pub(super) fn file(&self) -> Option<&Path> {
+        match self {
+            Self::Known(_) => None,
+            Self::File { path, .. } => Some(path),
+        }
     }
 
     pub(super) fn read(&self) -> anyhow::Result<Credentials> {
@@ -53,6 +64,20 @@ impl Keys {
             }
         }
     }
+}
+
+/// The unit always names the default file, so that alone must not hide an existing `~/.aws/credentials`.
+fn choose_file(named: Option<PathBuf>, default: &Path, home: Option<&Path>) -> PathBuf {
+    let in_home =
+        || home.map(|home| home.join(".aws/credentials")).filter(|path| path.exists() && !default.exists());
+    named.filter(|named| named != default).or_else(in_home).unwrap_or_else(|| default.to_owned())
+}
+
+/// Whether anybody but the owner and this process's group has access to the file.
+pub(super) fn is_exposed(path: &Path) -> io::Result<bool> {
+    let file = fs::metadata(path)?;
+    let is_own_group = file.gid() == rustix::process::getegid().as_raw();
+    Ok(file.mode() & if is_own_group { 0o007 } else { 0o077 } != 0)
 }
 
 /// The keys in one section of a credentials file (INI, as `aws configure` writes it).
@@ -82,6 +107,23 @@ fn parse(text: &str, profile: &str) -> Option<Credentials> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn default_file_does_not_hide_existing_credentials() {
+        let home = tempfile::tempdir().unwrap();
+        let [default, in_home, other] =
+            ["s3.credentials", ".aws/credentials", "other"].map(|name| home.path().join(name));
+        let chosen = || {
+            [None, Some(&default), Some(&other)]
+                .map(|named| choose_file(named.cloned(), &default, Some(home.path())))
+        };
+        assert_eq!(chosen().each_ref(), [&default, &default, &other]);
+        fs::create_dir(home.path().join(".aws")).unwrap();
+        fs::write(&in_home, "").unwrap();
+        assert_eq!(chosen().each_ref(), [&in_home, &in_home, &other]);
+        fs::write(&default, "").unwrap();
+        assert_eq!(chosen().each_ref(), [&default, &default, &other]);
+    }
 
     #[test]
     fn each_profile_has_its_own_keys() {

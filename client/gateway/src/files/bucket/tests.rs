@@ -1,0 +1,33 @@
+use axum::Router;
+use axum::http::Method;
+use rusty_s3::Credentials;
+
+use super::*;
+
+/// Starts a server that accepts writes, and answers every read with this error. Returns its bucket.
+async fn bucket_answering(status: StatusCode, code: &'static str) -> Bucket {
+    let routes = Router::new().fallback(move |method: Method, _: Bytes| async move {
+        let status = if method == Method::GET { status } else { StatusCode::OK };
+        (status, format!("<Error><Code>{code}</Code></Error>"))
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let place = format!("s3://mails?endpoint=http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move { axum::serve(listener, routes).await });
+    Bucket::open(&place, Keys::Known(Credentials::new("key", "secret"))).await.unwrap()
+}
+
+#[tokio::test]
+async fn denied_read_names_the_missing_permission() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
+    let _logging = tracing::subscriber::set_default(subscriber);
+    let bucket = bucket_answering(StatusCode::FORBIDDEN, "AccessDenied").await;
+    let logged = std::fs::read_to_string(log.path()).unwrap();
+    assert!(logged.contains("ERROR") && logged.contains("s3:ListBucket"), "{logged}");
+    let error = format!("{:#}", bucket.get("certificates/1a").await.unwrap_err());
+    assert!(error.contains("s3:ListBucket"), "{error}");
+
+    let bucket = bucket_answering(StatusCode::FORBIDDEN, "RequestTimeTooSkewed").await;
+    let error = format!("{:#}", bucket.get("certificates/1a").await.unwrap_err());
+    assert!(error.contains("RequestTimeTooSkewed") && !error.contains("s3:ListBucket"), "{error}");
+}
