@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::postfix::Postfix;
+use super::postfix::{Postfix, list};
 use super::{Check, Finding, Level};
 use crate::Config;
 
@@ -18,9 +18,10 @@ pub(super) async fn look(postfix: &Postfix, config: &Config, patience: Duration)
             let found = format!("nothing signs what {back} takes: other providers may refuse certified mail");
             checks.push(Check { name: "Postfix", subject: "smtpd_milters" }.is(Level::Note, found, advice));
         }
-        for milter in milters {
-            checks.extend(reached(milter, patience).await);
+        for milter in &milters {
+            checks.extend(reached(milter.address, patience).await);
         }
+        checks.extend(default_action(back, &milters));
     }
     if config.submission.as_ref().is_some_and(|submission| submission.inbound_listen.is_some()) {
         checks.push(incoming(postfix, config));
@@ -35,10 +36,34 @@ async fn reached(milter: &str, patience: Duration) -> Option<Finding> {
     Some(match timeout(patience, TcpStream::connect(address)).await {
         Ok(Ok(_)) => check.ok(format!("{milter} answers")),
         _ => {
-            let found = format!("{milter} does not answer: Postfix takes nothing from the gateway meanwhile");
+            let found = format!("{milter} does not answer, so the gateway's mail is not signed");
             check.fails(found, "start OpenDKIM there: docs/gateway.md shows its configuration")
         }
     })
+}
+
+/// While the signer is down, mail must wait: neither leave unsigned nor be rejected.
+fn default_action(service: &str, milters: &[Milter<'_>]) -> Option<Finding> {
+    let check = Check { name: "Postfix", subject: "milter_default_action" };
+    let defers =
+        |action: &str| ["tempfail", "shutdown"].iter().any(|known| action.eq_ignore_ascii_case(known));
+    let Some(Milter { address, default_action }) =
+        milters.iter().find(|milter| !defers(milter.default_action))
+    else {
+        return (!milters.is_empty())
+            .then(|| check.ok(format!("{service} defers mail while a milter is down")));
+    };
+    let effect = match default_action.to_ascii_lowercase().as_str() {
+        "accept" => "leaves unsigned",
+        "quarantine" => "is put on hold",
+        _ => "is rejected",
+    };
+    let found =
+        format!("it is {default_action} for {service}: while {address} is down, certified mail {effect}");
+    let advice = format!(
+        "give {service} `-o milter_default_action=tempfail`, and its milters no other default_action"
+    );
+    Some(check.is(Level::Warning, found, &advice))
 }
 
 /// Incoming mail is strangers', and comes back at a port that signs nothing.
@@ -56,16 +81,27 @@ fn incoming(postfix: &Postfix, config: &Config) -> Finding {
     check.ok(format!("{back} takes incoming mail back, and signs nothing"))
 }
 
+/// An item of `smtpd_milters`.
+pub(super) struct Milter<'p> {
+    address: &'p str,
+    default_action: &'p str,
+}
+
 impl Postfix {
-    /// The milters of a service.
-    fn milters(&self, service: &str) -> Vec<&str> {
-        let options = self.value(service, "receive_override_options");
-        if options.split([',', ' ']).any(|option| option == "no_milters") {
+    /// The milters of a service. Each is an address, or `{ address, name=value, … }`.
+    pub(super) fn milters(&self, service: &str) -> Vec<Milter<'_>> {
+        if self.overrides(service, "no_milters") {
             return Vec::new();
         }
-        let milters = self.value(service, "smtpd_milters").split([',', ' ', '{', '}']);
-        milters
-            .filter(|word| ["inet:", "unix:", "local:"].iter().any(|kind| word.starts_with(kind)))
-            .collect()
+        let milters = list(self.value(service, "smtpd_milters")).into_iter().filter_map(|item| {
+            let mut words = item.split([',', ' ', '{', '}', '=']).filter(|word| !word.is_empty());
+            let address = words.next()?;
+            let own = words.skip_while(|word| *word != "default_action").nth(1);
+            Some(Milter {
+                address,
+                default_action: own.unwrap_or(self.value(service, "milter_default_action")),
+            })
+        });
+        milters.collect()
     }
 }

@@ -8,12 +8,14 @@
 //! | where | what is looked at |
 //! |---|---|
 //! | `files` | the configuration, keys and their modes, authorities, database and files |
+//! | `bucket` | who can read the S3 credentials, and whether they have the permissions to read |
 //! | `clusters` | whether they are reached, and whether this machine's clock agrees |
 //! | `ports` | whether the gateway serves, or could; whether Postfix takes what it sends |
 //! | `names` | the names in links, and the certificates of the web server before the pages |
 //! | `postfix` | whether its configuration leads mails through the gateway, and not in a circle |
 //! | `milters` | whether what signs the gateway's mails answers, and signs no stranger's |
 
+mod bucket;
 mod clusters;
 mod files;
 mod milters;
@@ -156,6 +158,7 @@ pub async fn run(subject: &Subject) -> Report {
     };
     let mut checks = vec![check.ok("it can be read")];
     checks.extend(files::look(&config).await);
+    checks.extend(bucket::look(&config, subject.patience).await);
     checks.extend(clusters::look(&config, subject.patience).await);
     checks.extend(ports::look(&config, subject.patience).await);
     checks.extend(names::look(&config, subject.patience).await);

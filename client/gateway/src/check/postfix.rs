@@ -1,88 +1,68 @@
 //! Whether Postfix leads mails through the gateway, and takes them back without leading them there again.
 //!
-//! `postconf` reads the configuration, so that defaults and Postfix's own ways of writing count as they do for Postfix.
+//! | module | task |
+//! |---|---|
+//! | `postconf` | reads the configuration and lookup tables |
+//! | `aliases` | aliases are expanded exactly once around each content filter |
+//! | `domain` | which addresses of the gateway's domain are accepted, and where they go |
+//! | `clients` | gateways on other machines may relay, and their mail is signed |
+//! | `envelope` | the running Postfix accepts a recipient from this machine |
 
-use std::collections::{BTreeMap, BTreeSet};
+mod aliases;
+pub(super) mod clients;
+mod domain;
+pub(super) mod envelope;
+mod networks;
+mod postconf;
+
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::process::Command;
-
 use super::{Check, Finding, Level, milters};
 use crate::Config;
+pub(super) use postconf::{Postfix, list};
 
+/// Where Debian, and other distributions, keep OpenDKIM's configuration.
+const OPENDKIM: &str = "/etc/opendkim.conf";
 /// What is sealed is longer: as base64 by a third, and by its line ends and the text around it.
 const GROWTH_PERCENT: u64 = 137;
 
 pub(super) async fn look(config: &Config, folder: Option<&Path>, patience: Duration) -> Vec<Finding> {
-    let Some(submission) = &config.submission else { return Vec::new() };
+    let mut checks = envelope::look(config, patience).await;
+    let Some(submission) = &config.submission else { return checks };
     let check = Check { name: "Postfix", subject: "configuration" };
     match Postfix::read(folder).await {
         Ok(postfix) => {
-            let mut checks = postfix.look(config, submission.listen);
+            checks.extend(postfix.look(config, submission.listen, patience).await);
             checks.extend(milters::look(&postfix, config, patience).await);
-            checks
+            checks.extend(clients::look(&postfix, config, Path::new(OPENDKIM)));
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let advice = "run this command where Postfix runs";
-            vec![check.is(Level::Note, "there is no postconf on this machine, so nobody has looked", advice)]
+            let found = "there is no postconf on this machine, so nobody has looked";
+            checks.push(check.is(Level::Note, found, "run this command where Postfix runs"));
         }
-        Err(error) => vec![check.fails(error, "run `postfix check`")],
+        Err(error) => checks.push(check.fails(error, "run `postfix check`")),
     }
-}
-
-/// What `postconf` says.
-#[derive(Debug, Default)]
-pub(super) struct Postfix {
-    /// `main.cf`, with defaults.
-    main: BTreeMap<String, String>,
-    /// `master.cf`'s services, by `name/type`: which program serves each.
-    services: BTreeMap<String, String>,
-    /// What `master.cf` sets for a service alone, by `name/type/parameter`.
-    own: BTreeMap<String, String>,
-    /// What stands in `main.cf` and does not count, since the same parameter comes again below it.
-    lost: BTreeSet<(String, String)>,
+    checks
 }
 
 impl Postfix {
-    pub(super) async fn read(folder: Option<&Path>) -> std::io::Result<Self> {
-        let (main, warnings) = postconf(folder, "-x").await?;
-        let ((services, _), (own, _)) = (postconf(folder, "-M").await?, postconf(folder, "-Px").await?);
-        Ok(Self::parse(&main, &warnings, &services, &own))
-    }
-
-    fn parse(main: &str, warnings: &str, services: &str, own: &str) -> Self {
-        let values = |text: &str| {
-            let lines = text.lines().filter_map(|line| line.split_once('='));
-            lines.map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).collect()
-        };
-        let services = services.lines().filter_map(|line| {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            Some((format!("{}/{}", words.first()?, words.get(1)?), (*words.get(7)?).to_owned()))
-        });
-        let main: BTreeMap<String, String> = values(main);
-        let lost = warnings.lines().filter_map(|line| {
-            let (name, value) = line.split_once("overriding earlier entry: ")?.1.split_once('=')?;
-            Some((name.trim().to_owned(), value.trim().to_owned()))
-        });
-        let lost = lost.filter(|(name, value)| main.get(name) != Some(value)).collect();
-        Self { main, services: services.collect(), own: values(own), lost }
-    }
-
-    /// A parameter as it counts for a service.
-    pub(super) fn value(&self, service: &str, parameter: &str) -> &str {
-        let own = self.own.get(&format!("{service}/{parameter}"));
-        own.or_else(|| self.main.get(parameter)).map_or("", String::as_str)
+    /// Checks the configuration for a gateway whose submission listener is at this address.
+    pub(super) async fn look(&self, config: &Config, gateway: SocketAddr, limit: Duration) -> Vec<Finding> {
+        let mut checks = self.routing(config, gateway);
+        checks.extend(aliases::look(self, config));
+        checks.extend(domain::look(self, &config.domain, gateway, limit).await);
+        checks
     }
 
     fn size(&self, service: &str) -> u64 {
         self.value(service, "message_size_limit").parse().unwrap_or(0)
     }
 
-    /// The ports whose mails go through the gateway, which listens at this address.
-    fn certified(&self, gateway: SocketAddr) -> impl Iterator<Item = &str> {
+    /// The SMTP servers whose content filter is the gateway's listener at this address.
+    fn filtered_by(&self, gateway: SocketAddr) -> impl Iterator<Item = &str> {
         let ports =
             self.services.iter().filter(|(_, program)| *program == "smtpd").map(|(name, _)| name.as_str());
         ports.filter(move |service| leads_to(self.value(service, "content_filter"), gateway))
@@ -98,9 +78,9 @@ impl Postfix {
         self.services.keys().map(String::as_str).find(|name| name.ends_with("/inet") && is_it(name))
     }
 
-    pub(super) fn look(&self, config: &Config, gateway: SocketAddr) -> Vec<Finding> {
+    fn routing(&self, config: &Config, gateway: SocketAddr) -> Vec<Finding> {
         let mut checks = Vec::new();
-        let certified: Vec<&str> = self.certified(gateway).collect();
+        let certified: Vec<&str> = self.filtered_by(gateway).collect();
         if certified.is_empty() {
             let check = Check { name: "Postfix", subject: "content_filter" };
             let advice = "give the certified port's smtpd `-o content_filter=fairpost:[ADDRESS]:PORT`: see docs/gateway.md";
@@ -115,7 +95,6 @@ impl Postfix {
             }
         }
         checks.push(self.circle(back, gateway, config));
-        checks.push(self.bounces(&config.domain));
         checks.extend(self.lost.iter().map(|(name, value)| {
             let found = format!("{name} stands there twice, and \"{value}\" does not count");
             let advice = format!("write all values of {name} into one line");
@@ -194,40 +173,9 @@ impl Postfix {
         }
         check.ok(format!("{back} sends what the gateway hands it"))
     }
-
-    /// Bounces come to the gateway's own domain.
-    fn bounces(&self, domain: &str) -> Finding {
-        let check = Check { name: "Postfix", subject: "relay_domains" };
-        let (domains, maps) = (self.value("", "relay_domains"), self.value("", "transport_maps"));
-        if domains.contains(domain) && !maps.is_empty() {
-            return check.ok(format!("mails to {domain} are taken"));
-        }
-        if !domains.is_empty() && domains.contains(':') {
-            return check.ok(format!("mails to {domain} are looked up in {domains}"));
-        }
-        let advice = format!(
-            "add {domain} to relay_domains, and lead it to the gateway in transport_maps: see docs/gateway.md"
-        );
-        check.fails(format!("bounces to {domain} have nowhere to go: nobody would learn of them"), &advice)
-    }
 }
 
 /// Whether this value of `content_filter` names the port where the gateway listens.
 fn leads_to(filter: &str, gateway: SocketAddr) -> bool {
     filter.rsplit(':').next().is_some_and(|port| port.parse() == Ok(gateway.port()))
-}
-
-/// What `postconf` says, and what it warns of.
-async fn postconf(folder: Option<&Path>, flag: &str) -> std::io::Result<(String, String)> {
-    let mut command = Command::new("postconf");
-    if let Some(folder) = folder {
-        command.arg("-c").arg(folder);
-    }
-    let output = command.arg(flag).kill_on_drop(true).output().await?;
-    if !output.status.success() {
-        return Err(std::io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
-    }
-    let [said, warnings] =
-        [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
-    Ok((said, warnings))
 }

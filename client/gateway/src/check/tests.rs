@@ -1,43 +1,178 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use fairpost::ca;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
-use super::postfix::Postfix;
+use super::postfix::{Postfix, clients, envelope};
 use super::*;
 use crate::testing::Provider;
 
 const SUBMISSION: &str = "[submission]\nlisten = '127.0.0.1:10025'\n";
+const INBOUND: &str = "inbound_listen = '127.0.0.1:10027'\n";
+const LIMIT: Duration = Duration::from_secs(60);
 
 /// What Postfix would else find out about this machine, which takes seconds.
 const MACHINE: &str = "compatibility_level = 3.6\nmyhostname = mail.example.org\ninet_interfaces = loopback-only\ninet_protocols = ipv4\n";
 
 /// Postfix's files as they ship, with these instead of those.
-async fn shipped_postfix(changes: &[(&str, &str)]) -> Postfix {
+async fn shipped_postfix(changes: &[(&str, &str)]) -> (Postfix, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops/postfix");
     let read = |name| std::fs::read_to_string(shipped.join(name)).unwrap();
-    let (mut main, mut master) = (read("main.cf"), read("master.cf") + &read("master-inbound.cf"));
+    // The options for port 25 ship as a comment.
+    let inbound =
+        format!("smtp inet n - n - - smtpd\n{}", read("master-inbound.cf").replace("#   -o", "  -o"));
+    let (mut main, mut master) = (read("main.cf"), read("master.cf") + &inbound);
     for (from, to) in changes {
         assert!(main.contains(from) || master.contains(from), "{from:?} does not ship");
         (main, master) = (main.replace(from, to), master.replace(from, to));
     }
     std::fs::write(folder.path().join("main.cf"), format!("{MACHINE}{main}")).unwrap();
     std::fs::write(folder.path().join("master.cf"), master).unwrap();
-    Postfix::read(Some(folder.path())).await.unwrap()
+    // Postfix's tools wait for a file that has just been modified.
+    for name in ["main.cf", "master.cf"] {
+        std::fs::File::open(folder.path().join(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
+    (Postfix::read(Some(folder.path())).await.unwrap(), folder)
 }
 
 /// What is found in them.
 async fn found_in_postfix(config: &Config, changes: &[(&str, &str)]) -> Vec<Finding> {
-    let mut found = shipped_postfix(changes).await.look(config, "127.0.0.1:10025".parse().unwrap());
+    let (postfix, _directory) = shipped_postfix(changes).await;
+    let mut found = postfix.look(config, "127.0.0.1:10025".parse().unwrap(), LIMIT).await;
     found.retain(|finding| finding.level > Level::Ok);
     found
 }
 
 #[tokio::test]
 async fn nothing_is_wrong_with_postfix_as_shipped() {
-    assert_eq!(found_in_postfix(&Provider::new().config(SUBMISSION), &[]).await, []);
+    let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
+    assert_eq!(found_in_postfix(&config, &[]).await, []);
+}
+
+/// Asserts that each change to the shipped files causes exactly one finding, with this subject, level and text.
+async fn assert_found(subject: &str, faults: &[(&str, &str, Level, &str)]) {
+    let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
+    for (from, to, level, words) in faults {
+        let found = found_in_postfix(&config, &[(from, to)]).await;
+        let is_it =
+            |one: &Finding| one.subject == subject && one.level == *level && one.found.contains(words);
+        assert!(matches!(found.as_slice(), [one] if is_it(one)), "{from:?} -> {to:?}: {found:#?}");
+    }
+}
+
+#[tokio::test]
+async fn aliases_expanded_twice_or_never_are_found() {
+    let option = "\n  -o receive_override_options=no_address_mappings";
+    let faults = [
+        (&*format!(":10027{option}"), ":10027", Level::Warning, "both smtp/inet"),
+        (&*format!(":10025{option}"), ":10025", Level::Warning, "both 10587/inet"),
+        (",no_milters", ",no_milters,no_address_mappings", Level::Warning, "neither smtp/inet"),
+    ];
+    assert_found("receive_override_options", &faults).await;
+}
+
+#[tokio::test]
+async fn backscatter_and_refused_return_paths_are_found() {
+    let (maps, domains) = ("\nrelay_recipient_maps = ", "\nrelay_domains = ");
+    let faults = [
+        (maps, "\n#", Level::Warning, "backscatter"),
+        (maps, &*format!("{maps}inline:{{ @certified.example.org=OK }}, "), Level::Warning, "backscatter"),
+        ("(bounce|code)", "bounce", Level::Failure, "code+"),
+        ("^(bounce|", "^(", Level::Failure, "bounce@"),
+        (domains, &*format!("{domains}example.com, "), Level::Warning, "relay domain example.com"),
+        (maps, &*format!("{maps}texthash:/nonexistent, "), Level::Note, "not checked"),
+    ];
+    assert_found("relay_recipient_maps", &faults).await;
+}
+
+#[tokio::test]
+async fn role_addresses_without_a_reader_are_found() {
+    let faults = [
+        ("\nvirtual_alias_maps = ", "\n#", Level::Warning, "postmaster@"),
+        ("=postmaster,", "=bounce@certified.example.org,", Level::Warning, "postmaster@"),
+        ("abuse@certified", "abuse@other", Level::Warning, "abuse@"),
+    ];
+    assert_found("virtual_alias_maps", &faults).await;
+}
+
+#[tokio::test]
+async fn tables_are_searched_for_the_domain() {
+    let literal = "relay_domains = certified.example.org";
+    let faults = [
+        (literal, "relay_domains = inline:{ example.com=OK }", Level::Failure, "do not reach"),
+        ("org = fairpost:[127.0.0.1]:10025", "org = smtp:", Level::Failure, "do not reach"),
+    ];
+    assert_found("relay_domains", &faults).await;
+    let table = [(literal, "relay_domains = inline:{ certified.example.org=OK }")];
+    assert_eq!(found_in_postfix(&Provider::new().config(SUBMISSION), &table).await, []);
+}
+
+#[tokio::test]
+async fn milter_that_fails_open_is_found() {
+    let config = Provider::new().config(SUBMISSION);
+    let action = async |changes: &[(&str, &str)]| {
+        let changes = [&[("inet:127.0.0.1:8891", "unix:signer")], changes].concat();
+        let found = milters::look(&shipped_postfix(&changes).await.0, &config, LIMIT).await;
+        found.into_iter().find(|finding| finding.subject == "milter_default_action").unwrap().level
+    };
+    let global = ("enable_long_queue_ids = yes", "milter_default_action = accept");
+    let unpinned = ("  -o milter_default_action=tempfail\n", "");
+    let own = ("smtpd_milters=unix:signer", "{ smtpd_milters = { unix:signer, default_action=accept } }");
+    assert_eq!(action(&[global]).await, Level::Ok);
+    assert_eq!(action(&[unpinned]).await, Level::Ok);
+    assert_eq!(action(&[global, unpinned]).await, Level::Warning);
+    assert_eq!(action(&[own]).await, Level::Warning);
+}
+
+#[tokio::test]
+async fn second_gateway_needs_mynetworks_and_internal_hosts() {
+    let config = Provider::new().config(SUBMISSION);
+    let directory = tempfile::tempdir().unwrap();
+    let [opendkim, hosts] = ["opendkim.conf", "hosts"].map(|name| directory.path().join(name));
+    let levels = async |changes: &[(&str, &str)]| {
+        let found = clients::look(&shipped_postfix(changes).await.0, &config, &opendkim);
+        found.into_iter().map(|finding| finding.level).collect::<Vec<_>>()
+    };
+    let second = ("[127.0.0.1]:10025", "[127.0.0.1]:10025,[203.0.113.2]:10025");
+    let reachable = ("127.0.0.1:10026 inet", "10026 inet");
+    let trusted = ("mynetworks=127.0.0.0/8", "mynetworks=127.0.0.0/8,203.0.113.0/30");
+    assert_eq!(levels(&[]).await, []);
+    assert_eq!(levels(&[second, trusted]).await, [Level::Warning, Level::Note]);
+
+    let shipped = include_str!("../../../../ops/postfix/opendkim.conf");
+    std::fs::write(&opendkim, shipped).unwrap();
+    assert_eq!(levels(&[second, reachable]).await, [Level::Warning; 2]);
+    std::fs::write(&hosts, "# gateways\n203.0.113.2\n").unwrap();
+    let in_file = format!("InternalHosts refile:{}", hosts.display());
+    for line in ["InternalHosts 127.0.0.1, 203.0.113.2 # second", &in_file, "MTA mail.example.org"] {
+        std::fs::write(&opendkim, format!("{shipped}{line}\n")).unwrap();
+        assert_eq!(levels(&[second, reachable, trusted]).await, [Level::Ok; 2], "{line}");
+    }
+}
+
+#[tokio::test]
+async fn relay_that_refuses_this_machine_is_found() {
+    for (reply, level) in
+        [("250 Ok", Level::Ok), ("451 4.7.1 Later", Level::Warning), ("554 5.7.1 Denied", Level::Failure)]
+    {
+        let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let config =
+            Provider::new().config(&format!("[relay]\naddress = '{}'\n", relay.local_addr().unwrap()));
+        let server = async {
+            let (reader, mut writer) = relay.accept().await.unwrap().0.into_split();
+            let (mut lines, mut verbs) = (BufReader::new(reader).lines(), Vec::new());
+            for reply in ["220 mail", "250-mail\r\n250 DSN", "250 Ok", reply] {
+                writer.write_all(format!("{reply}\r\n").as_bytes()).await.unwrap();
+                verbs.push(lines.next_line().await.unwrap().unwrap()[..4].to_owned());
+            }
+            verbs
+        };
+        let (found, verbs) = tokio::join!(envelope::look(&config, LIMIT), server);
+        assert_eq!(verbs, ["EHLO", "MAIL", "RCPT", "QUIT"]);
+        assert!(matches!(found.as_slice(), [one] if one.level == level), "{found:#?}");
+    }
 }
 
 #[tokio::test]
@@ -78,10 +213,11 @@ async fn each_fault_of_postfix_is_found() {
 async fn silent_and_misplaced_milters_are_found() {
     let signer = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("inet:{}", signer.local_addr().unwrap());
-    let config = Provider::new().config(&format!("{SUBMISSION}inbound_listen = '127.0.0.1:10027'\n"));
+    let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
     let look = async |from: &str, to: &str| {
-        let postfix = shipped_postfix(&[("inet:127.0.0.1:8891", &address), (from, to)]).await;
-        let found = milters::look(&postfix, &config, Duration::from_secs(60)).await;
+        let (postfix, _) = shipped_postfix(&[("inet:127.0.0.1:8891", &address), (from, to)]).await;
+        let mut found = milters::look(&postfix, &config, LIMIT).await;
+        found.retain(|finding| finding.subject != "milter_default_action");
         found.into_iter().map(|finding| finding.level).collect::<Vec<_>>()
     };
     assert_eq!(look("", "").await, [Level::Ok, Level::Ok]);
