@@ -23,7 +23,7 @@ pub(super) async fn look(postfix: &Postfix, config: &Config, patience: Duration)
         }
         checks.extend(default_action(back, &milters));
     }
-    if config.submission.as_ref().is_some_and(|submission| submission.inbound_listen.is_some()) {
+    if config.has_unsigned_relay() {
         checks.push(incoming(postfix, config));
     }
     checks

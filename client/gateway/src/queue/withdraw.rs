@@ -1,6 +1,8 @@
 //! Withdraws a mail, for its sender or because it could not be delivered.
 
-use super::poll::Question;
+use fairpost::client::Error;
+
+use super::poll::{Question, poll};
 use crate::Gateway;
 use crate::model::{Mail, Progress};
 
@@ -11,7 +13,11 @@ pub(super) async fn withdraw(gateway: &Gateway, mail: Mail) -> anyhow::Result<Pr
     }
     let question = Question::open(gateway, &mail).await?;
     let Question { cluster, identity, header } = &question;
-    // If another verdict stands, that is the mail's end.
-    Box::pin(cluster.client.withdraw(identity, header)).await?;
-    question.settle(gateway, &mail).await
+    match Box::pin(cluster.client.withdraw(identity, header)).await {
+        // If another verdict stands, that is the mail's end.
+        Ok(_) => question.settle(gateway, &mail).await,
+        // It is too late, or the sender's certificate was revoked: the mail will expire.
+        Err(Error::Rejected(_)) => Box::pin(poll(gateway, mail)).await,
+        Err(error) => Err(error.into()),
+    }
 }

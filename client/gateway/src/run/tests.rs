@@ -32,10 +32,15 @@ async fn health_and_metrics_are_served_until_the_end() {
     let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = free.local_addr().unwrap();
     drop(free);
+
     let config = provider.config(&format!("metrics_listen = '{address}'"));
     let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel::<()>());
     let running = tokio::spawn(run(config, || ready.send(()).unwrap(), async { is_stopped.await.unwrap() }));
     is_ready.await.unwrap();
+    let log = provider.folder.path().join("data/gateway.db-wal");
+    let gateway = Gateway::open(provider.config("")).await.unwrap();
+    crate::api::keys::add(gateway.store.database(), &gateway.config, "example.org", "billing").await.unwrap();
+    assert!(std::fs::metadata(&log).unwrap().len() > 0);
     let data = std::fs::metadata(provider.folder.path().join("data")).unwrap();
     assert_eq!(data.permissions().mode() & 0o777, 0o700, "others may look into it");
     assert!(get(address, "/healthz", "localhost").await.starts_with("HTTP/1.1 200"));
@@ -45,4 +50,5 @@ async fn health_and_metrics_are_served_until_the_end() {
     stop.send(()).unwrap();
     running.await.unwrap().unwrap();
     assert!(TcpStream::connect(address).await.is_err(), "it still listens");
+    assert_eq!(std::fs::metadata(&log).unwrap().len(), 0, "gateway.db alone lacks data");
 }

@@ -17,8 +17,8 @@ use crate::check::{Check, Finding, Level};
 const MAX_REPLY_BYTES: u64 = 16 * 1024;
 
 pub(in crate::check) async fn look(config: &Config, limit: Duration) -> Vec<Finding> {
-    let is_inbound = config.submission.as_ref().is_some_and(|submission| submission.inbound_listen.is_some());
-    let inbound = is_inbound.then_some(("relay.inbound_address", config.relay.inbound_address));
+    let inbound =
+        config.has_unsigned_relay().then_some(("relay.inbound_address", config.relay.inbound_address));
     let mut checks = Vec::new();
     for (subject, relay) in [("relay.address", config.relay.address)].into_iter().chain(inbound) {
         let check = Check { name: "Postfix", subject };
