@@ -1,0 +1,166 @@
+//! The header fields that are needed to display an entity (RFC 5322 §2.2).
+
+use super::words::{self, Word};
+use super::{Encoding, Parameters};
+
+/// The fields that are kept.
+const FIELDS: [&str; 10] = [
+    "cc",
+    "content-disposition",
+    "content-id",
+    "content-location",
+    "content-transfer-encoding",
+    "content-type",
+    "date",
+    "from",
+    "subject",
+    "to",
+];
+/// Longer field values are truncated.
+const MAX_FIELD: usize = 16 << 10;
+
+/// The first occurrence of each of [`FIELDS`], unfolded.
+#[derive(Default)]
+pub(crate) struct Header {
+    fields: Vec<(&'static str, Vec<u8>)>,
+    /// Whether a continuation line belongs to the last of `fields`. None before the first line.
+    is_kept: Option<bool>,
+}
+
+impl Header {
+    pub(super) fn parse(block: &[u8]) -> Self {
+        let mut header = Self::default();
+        let lines = block.split(|byte| *byte == b'\n');
+        for line in lines.take_while(|line| !matches!(line, [] | [b'\r'])) {
+            header.push(line);
+        }
+        header
+    }
+
+    /// Adds a line. Returns false if it is not a header line.
+    pub(super) fn push(&mut self, line: &[u8]) -> bool {
+        if self.is_kept.is_some() && matches!(line, [b' ' | b'\t', ..]) {
+            self.extend(line);
+            return true;
+        }
+        let mut halves = line.splitn(2, |byte| *byte == b':');
+        let (Some(name), Some(value)) = (halves.next().map(<[u8]>::trim_ascii_end), halves.next()) else {
+            return false;
+        };
+        if name.is_empty() || !name.iter().all(u8::is_ascii_graphic) {
+            return false;
+        }
+        let known = FIELDS.into_iter().find(|known| known.as_bytes().eq_ignore_ascii_case(name));
+        let new = known.filter(|name| self.fields.iter().all(|(seen, _)| seen != name));
+        self.fields.extend(new.map(|name| (name, Vec::new())));
+        self.is_kept = Some(new.is_some());
+        self.extend(value);
+        true
+    }
+
+    /// Appends to the current field.
+    pub(super) fn extend(&mut self, bytes: &[u8]) {
+        if let (Some(true), Some((_, value))) = (self.is_kept, self.fields.last_mut()) {
+            let room = MAX_FIELD.saturating_sub(value.len());
+            value.extend(bytes.iter().filter(|byte| !b"\r\n".contains(byte)).take(room));
+        }
+    }
+
+    /// How many bytes are kept.
+    pub(super) fn size(&self) -> usize {
+        self.fields.iter().map(|(_, value)| value.len()).sum()
+    }
+
+    fn raw(&self, name: &str) -> &[u8] {
+        self.fields.iter().find(|(known, _)| *known == name).map_or(&[], |(_, value)| value.trim_ascii())
+    }
+
+    /// An unstructured field; empty if it is missing. `hint` is the likely charset of raw 8-bit text.
+    pub(crate) fn text(&self, name: &str, hint: Option<&str>) -> String {
+        words::decode(self.raw(name), hint)
+    }
+
+    /// Each mailbox of an address field, as `Name <address>` or a bare address.
+    pub(crate) fn mailboxes(&self, name: &str, hint: Option<&str>) -> Vec<String> {
+        let (mut mailboxes, mut current, mut rest) = (Vec::new(), Vec::new(), self.raw(name));
+        let (mut is_quoted, mut is_comment) = (false, false);
+        while let Some((byte, mut tail)) = rest.split_first() {
+            match (Word::parse(rest), byte, tail) {
+                (Some(word), ..) => {
+                    current.extend(rest.iter().take(rest.len() - word.rest.len()));
+                    tail = word.rest;
+                }
+                (_, b'\\', [escaped @ (b'"' | b'\\' | b'(' | b')'), after @ ..]) => {
+                    current.push(*escaped);
+                    tail = after;
+                }
+                (_, b'"', _) => is_quoted = !is_quoted,
+                (_, b',', _) if !is_quoted && !is_comment => mailboxes.push(std::mem::take(&mut current)),
+                _ => {
+                    is_comment = !is_quoted && (*byte == b'(' || is_comment && *byte != b')');
+                    current.push(*byte);
+                }
+            }
+            rest = tail;
+        }
+        mailboxes.push(current);
+        let decoded = mailboxes.iter().map(|mailbox| words::decode(mailbox, hint));
+        decoded.filter(|mailbox| !mailbox.is_empty()).map(without_brackets).collect()
+    }
+
+    /// The Date, in seconds since the Unix epoch.
+    pub(crate) fn date(&self) -> Option<u64> {
+        let date = mail_parser::DateTime::parse_rfc822(&format!("{}\n", self.text("date", None)))?;
+        u64::try_from(date.to_timestamp()).ok()
+    }
+
+    pub(crate) fn content_type(&self) -> Parameters {
+        Parameters::parse(self.raw("content-type"))
+    }
+
+    pub(crate) fn disposition(&self) -> Parameters {
+        Parameters::parse(self.raw("content-disposition"))
+    }
+
+    /// The Content-ID without its angle brackets.
+    pub(crate) fn content_id(&self) -> Option<String> {
+        Some(without_brackets(self.text("content-id", None))).filter(|id| !id.is_empty())
+    }
+
+    /// None if the transfer encoding is unknown.
+    pub(crate) fn encoding(&self) -> Option<Encoding> {
+        Encoding::of(Parameters::parse(self.raw("content-transfer-encoding")).value.trim_matches('"'))
+    }
+
+    /// The file name as the sender wrote it, which is not safe to use as one.
+    pub(crate) fn file_name(&self, hint: Option<&str>) -> Option<String> {
+        self.disposition().text("filename", hint).or_else(|| self.content_type().text("name", hint))
+    }
+}
+
+fn without_brackets(text: String) -> String {
+    let inner = text.strip_prefix('<').and_then(|text| text.strip_suffix('>'));
+    inner.filter(|inner| !inner.contains('<')).map(|inner| inner.trim().to_owned()).unwrap_or(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commas_in_names_separate_no_mailboxes() {
+        let header = Header::parse(
+            b"To: \"Berg, Sina\" <s@example.org>,\r\n <b@example.org>, =?utf-8?q?M=C3?=\r\n \
+              =?utf-8?q?=BCller,_A?= <m@example.org>, c@example.org (C, D)\r\nTo: second@example.org\r\n",
+        );
+        assert_eq!(
+            header.mailboxes("to", None),
+            [
+                "Berg, Sina <s@example.org>",
+                "b@example.org",
+                "Müller, A <m@example.org>",
+                "c@example.org (C, D)"
+            ]
+        );
+    }
+}

@@ -1,0 +1,49 @@
+//! MIME decoding: structure, header fields, transfer encodings and character sets.
+//!
+//! This is a bottom layer that imports nothing else of the gateway. Malformed input is never an error: it is decoded as
+//! far as a mail client would decode it.
+
+pub(crate) mod charset;
+pub(crate) mod flowed;
+mod header;
+mod parameters;
+mod structure;
+mod transfer;
+mod words;
+
+pub(crate) use header::Header;
+pub(crate) use parameters::Parameters;
+pub(crate) use structure::Entity;
+pub(crate) use transfer::{Decoded, Encoding};
+
+/// The decoded Subject of a raw header block, or an empty string. Anything after the first empty line is ignored.
+pub(crate) fn subject(header: &[u8]) -> String {
+    let header = Header::parse(header);
+    header.text("subject", header.content_type().charset().as_deref())
+}
+
+/// The position of the first `needle` in `haystack`, ignoring ASCII case.
+pub(crate) fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+    haystack.windows(needle.len()).position(|window| window.eq_ignore_ascii_case(needle))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subjects_are_decoded_in_any_form() {
+        let cases: [(&[u8], &str); 7] = [
+            (b"To: a@example.org\r\nSUBJECT: two\r\n lines\r\n", "two lines"),
+            (b"Subject: =?utf-8?B?S8M=?=\r\n =?UTF-8?Q?=BCndigung?=\r\n\r\n", "Kündigung"),
+            (b"Subject: =?gb2312?B?us/NrA==?=", "合同"),
+            ("Subject: Grüße\n".as_bytes(), "Grüße"),
+            (b"Subject: K\xfcndigung: 900 \x80\n", "Kündigung: 900 €"),
+            (b"Subject: \xe4\xc1\nContent-Type: text/plain; charset=koi8-r\n", "Да"),
+            (b"To: a@example.org\n\nSubject: in the body\n", ""),
+        ];
+        for (header, expected) in cases {
+            assert_eq!(subject(header), expected);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Field values with parameters, such as Content-Type (RFC 2045 §5.1, RFC 2231).
+
+use std::collections::BTreeMap;
+
+use percent_encoding::percent_decode;
+
+use super::{charset, words};
+
+/// A value and its parameters.
+pub(crate) struct Parameters {
+    /// In lower case, without comments: `text/plain`, `attachment`.
+    pub(crate) value: String,
+    /// Names in lower case, and values without their quotes.
+    parameters: Vec<(String, Vec<u8>)>,
+}
+
+impl Parameters {
+    pub(super) fn parse(raw: &[u8]) -> Self {
+        let end = raw.iter().position(|byte| b"; \t(".contains(byte)).unwrap_or(raw.len());
+        let (value, mut rest) = raw.split_at(end);
+        let mut parameters = Vec::new();
+        while let Some(equals) = rest.iter().position(|byte| *byte == b'=') {
+            let (before, after) = rest.split_at(equals);
+            let name = before.trim_ascii_end().rsplit(|byte| b"; \t)".contains(byte)).next();
+            let name = String::from_utf8_lossy(name.unwrap_or_default()).to_ascii_lowercase();
+            let (value, tail) = parameter_value(after.get(1..).unwrap_or_default().trim_ascii_start());
+            parameters.push((name, value));
+            rest = tail;
+        }
+        Self { value: String::from_utf8_lossy(value).to_ascii_lowercase(), parameters }
+    }
+
+    /// A parameter as text. `hint` is the likely charset of raw 8-bit text.
+    pub(crate) fn text(&self, name: &str, hint: Option<&str>) -> Option<String> {
+        let text = match self.bytes(name)? {
+            (bytes, Some(label)) => charset::decode(&bytes, Some(&label)),
+            // Encoded words are not allowed here, but most clients write them.
+            (bytes, None) => words::decode(&bytes, hint),
+        };
+        Some(text).filter(|text| !text.is_empty())
+    }
+
+    /// A parameter that is a single token, in lower case.
+    pub(crate) fn token(&self, name: &str) -> Option<String> {
+        let text = self.text(name, None)?;
+        Some(text.split([' ', '(']).next()?.trim_matches('\'').to_ascii_lowercase())
+    }
+
+    pub(crate) fn charset(&self) -> Option<String> {
+        self.token("charset")
+    }
+
+    /// A parameter with its sections joined, and the charset that the first section names.
+    pub(super) fn bytes(&self, name: &str) -> Option<(Vec<u8>, Option<String>)> {
+        let mut sections = BTreeMap::new();
+        for (key, value) in &self.parameters {
+            let Some(suffix) = key.strip_prefix(name).and_then(|key| key.strip_prefix('*')) else { continue };
+            let number = if suffix.is_empty() { Ok(0) } else { suffix.trim_end_matches('*').parse::<u32>() };
+            if let Ok(number) = number {
+                sections.entry(number).or_insert((key.ends_with('*'), value.as_slice()));
+            }
+        }
+        if sections.is_empty() {
+            return self
+                .parameters
+                .iter()
+                .find(|(key, _)| key == name)
+                .map(|(_, value)| (value.clone(), None));
+        }
+        let (mut bytes, mut label) = (Vec::new(), None);
+        for (is_encoded, mut value) in sections.into_values() {
+            if !is_encoded {
+                bytes.extend(value);
+                continue;
+            }
+            let fields: Vec<&[u8]> = value.splitn(3, |byte| *byte == b'\'').collect();
+            if let (&[charset, _language, text], None) = (fields.as_slice(), &label) {
+                label = Some(String::from_utf8_lossy(charset).into_owned());
+                value = text;
+            }
+            bytes.extend(percent_decode(value));
+        }
+        Some((bytes, label))
+    }
+}
+
+/// The quoted or unquoted value at the start of `raw`, and what follows it.
+fn parameter_value(raw: &[u8]) -> (Vec<u8>, &[u8]) {
+    let Some(mut rest) = raw.strip_prefix(b"\"") else {
+        let (value, rest) = raw.split_at(raw.iter().position(|byte| *byte == b';').unwrap_or(raw.len()));
+        return (value.trim_ascii().to_vec(), rest);
+    };
+    let mut value = Vec::new();
+    loop {
+        match rest {
+            // Any other backslash is part of a Windows path or of a Shift_JIS character.
+            [b'\\', byte @ (b'"' | b'\\'), tail @ ..] => {
+                value.push(*byte);
+                rest = tail;
+            }
+            [b'"', tail @ ..] => return (value, tail),
+            [byte, tail @ ..] => {
+                value.push(*byte);
+                rest = tail;
+            }
+            [] => return (value, rest),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_names_are_decoded_in_any_form() {
+        for (raw, expected) in [
+            ("name=two words.pdf; size=1", "two words.pdf"),
+            (r#"NAME = "a;\"b\".pdf""#, "a;\"b\".pdf"),
+            ("name=fallback; name*=iso-8859-1'de'Gr%F6%DFe", "Größe"),
+            ("name*1*=%BChr; name*2=\" 5%25\"; name*0*=UTF-8''Geb%C3", "Gebühr 5%25"),
+            ("name*0*=shift_jis''%8C; name*1*=%5F", "契"),
+            ("name*0=\"=?utf-8?q?Geb=C3\"; name*1=\"=BChr?=\"", "Gebühr"),
+            ("name=\"=?utf-8?q?Geb=C3?= =?utf-8?q?=BChr?=\"", "Gebühr"),
+        ] {
+            let field = Parameters::parse(format!("Application/PDF (comment); {raw}").as_bytes());
+            assert_eq!(
+                (field.value.as_str(), field.text("name", None).unwrap().as_str()),
+                ("application/pdf", expected)
+            );
+        }
+    }
+}

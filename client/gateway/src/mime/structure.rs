@@ -1,0 +1,194 @@
+//! The tree of a message's parts (RFC 2046 §5.1), found in one pass that keeps no content in memory.
+
+use std::io::{self, BufRead, Read as _};
+use std::ops::Range;
+
+use super::Header;
+
+/// Messages with more parts or more bytes in the kept header fields are not parsed.
+const MAX_PARTS: usize = 1000;
+const MAX_HEADERS: usize = 2 << 20;
+/// Multiparts that are nested deeper are not split.
+const MAX_DEPTH: usize = 40;
+/// Longer lines are read in pieces.
+const MAX_LINE: u64 = 64 << 10;
+
+/// A message or one of its parts.
+pub(crate) struct Entity {
+    pub(crate) header: Header,
+    /// Where its body lies in the input, still transfer-encoded.
+    pub(crate) body: Range<u64>,
+    /// The parts of a multipart. An enclosed message is not split.
+    pub(crate) parts: Vec<Entity>,
+}
+
+impl Entity {
+    /// Reads a message to its end. None if it has too many parts.
+    pub(crate) fn read(input: impl BufRead) -> io::Result<Option<Self>> {
+        let mut scanner = Scanner {
+            input,
+            line: Vec::new(),
+            offset: 0,
+            line_break: 0,
+            boundaries: Vec::new(),
+            parts: 0,
+            headers: 0,
+        };
+        scanner.advance()?;
+        // The separator line of an mbox file.
+        if scanner.line.starts_with(b"From ") && scanner.line.contains(&b'@') {
+            scanner.advance()?;
+        }
+        scanner.entity()
+    }
+
+    /// The first charset that it or one of its parts declares.
+    pub(crate) fn charset(&self) -> Option<String> {
+        self.header.content_type().charset().or_else(|| self.parts.iter().find_map(Self::charset))
+    }
+}
+
+struct Scanner<R> {
+    input: R,
+    /// The current line, which is empty at the end of the input, and where it starts.
+    line: Vec<u8>,
+    offset: u64,
+    /// The length of the line break before the current line; 0 within a long line.
+    line_break: u64,
+    /// Those of the enclosing multiparts, the outermost first.
+    boundaries: Vec<Vec<u8>>,
+    parts: usize,
+    headers: usize,
+}
+
+#[derive(PartialEq, Eq)]
+enum Delimiter {
+    /// Of the multipart at this depth.
+    Next(usize),
+    Close(usize),
+}
+
+impl<R: BufRead> Scanner<R> {
+    /// Reads the entity that starts at the current line, up to the next delimiter of an enclosing multipart.
+    fn entity(&mut self) -> io::Result<Option<Entity>> {
+        let header = self.header()?;
+        self.parts += 1;
+        self.headers += header.size();
+        if self.parts > MAX_PARTS || self.headers > MAX_HEADERS {
+            return Ok(None);
+        }
+        let (start, depth, content_type) = (self.offset, self.boundaries.len(), header.content_type());
+        let is_split = content_type.value.starts_with("multipart/") && depth < MAX_DEPTH;
+        let mut parts = Vec::new();
+        if let Some((boundary, _)) = content_type.bytes("boundary").filter(|_| is_split) {
+            self.boundaries.push(boundary.trim_ascii_end().to_vec());
+            self.skip_content()?;
+            while self.delimiter() == Some(Delimiter::Next(depth)) {
+                self.advance()?;
+                let Some(part) = self.entity()? else { return Ok(None) };
+                parts.push(part);
+            }
+            if self.delimiter() == Some(Delimiter::Close(depth)) {
+                self.advance()?;
+            }
+            self.boundaries.pop();
+        }
+        self.skip_content()?;
+        // The line break before a delimiter belongs to the delimiter.
+        let end = if self.line.is_empty() { self.offset } else { self.offset - self.line_break };
+        Ok(Some(Entity { header, body: start..end.max(start), parts }))
+    }
+
+    /// As in Postfix, the first line that is not a header line starts the body.
+    fn header(&mut self) -> io::Result<Header> {
+        let mut header = Header::default();
+        while self.delimiter().is_none() && header.push(&self.line) {
+            self.advance()?;
+            while self.line_break == 0 && !self.line.is_empty() {
+                header.extend(&self.line);
+                self.advance()?;
+            }
+        }
+        if matches!(self.line.as_slice(), b"\n" | b"\r\n") {
+            self.advance()?;
+        }
+        Ok(header)
+    }
+
+    fn skip_content(&mut self) -> io::Result<()> {
+        while !self.line.is_empty() && self.delimiter().is_none() {
+            self.advance()?;
+        }
+        Ok(())
+    }
+
+    fn delimiter(&self) -> Option<Delimiter> {
+        let line = self.line.strip_prefix(b"--").filter(|_| self.line_break > 0)?.trim_ascii_end();
+        self.boundaries.iter().enumerate().rev().find_map(|(depth, boundary)| {
+            match line.strip_prefix(boundary.as_slice())? {
+                b"" => Some(Delimiter::Next(depth)),
+                b"--" => Some(Delimiter::Close(depth)),
+                _ => None,
+            }
+        })
+    }
+
+    fn advance(&mut self) -> io::Result<()> {
+        self.offset += self.line.len() as u64;
+        self.line_break = match self.line.as_slice() {
+            [.., b'\r', b'\n'] => 2,
+            [.., b'\n'] => 1,
+            _ => 0,
+        };
+        self.line.clear();
+        self.input.by_ref().take(MAX_LINE).read_until(b'\n', &mut self.line)?;
+        if self.line.ends_with(b"\r") && self.input.fill_buf()?.starts_with(b"\n") {
+            self.input.read_until(b'\n', &mut self.line)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn leaves(mail: &str) -> Vec<&str> {
+        let (mut pending, mut leaves) = (vec![Entity::read(mail.as_bytes()).unwrap().unwrap()], Vec::new());
+        while let Some(entity) = pending.pop() {
+            if entity.parts.is_empty() {
+                leaves.push(&mail[entity.body.start as usize..entity.body.end as usize]);
+            }
+            pending.extend(entity.parts.into_iter().rev());
+        }
+        leaves
+    }
+
+    #[test]
+    fn parts_are_found_behind_long_ones() {
+        for end in ["\n", "\r\n"] {
+            let long = format!("first{end}").repeat(200_000) + "end";
+            let (one_line, at_limit) = ("x".repeat(3_000_000), "x".repeat(MAX_LINE as usize - 1));
+            let parts = [long.as_str(), "short", &one_line, &at_limit, "", "--bb", "last"];
+            let body = parts.map(|part| format!("--b{end}Content-Type: a/b{end}{end}{part}{end}")).concat();
+            let mail = format!("Content-Type: multipart/mixed; boundary=b{end}{end}{body}--b--{end}");
+            assert!(leaves(&mail) == parts);
+        }
+    }
+
+    #[test]
+    fn missing_close_delimiters_lose_no_part() {
+        let mail = "Content-Type: multipart/mixed; boundary=b\n\n--b\n\
+                    Content-Type: multipart/mixed; boundary=b1\n\n--b1\n\none\n--b \nno header\n--b\n\nthree";
+        assert_eq!(leaves(mail), ["one", "no header", "three"]);
+    }
+
+    #[test]
+    fn depth_and_number_of_parts_are_bounded() {
+        let level = |depth| format!("Content-Type: multipart/mixed; boundary={depth}\n\n--{depth}\n");
+        let deep: String = (0..20_000).map(level).collect();
+        assert!(leaves(&deep)[0].starts_with(&format!("--{MAX_DEPTH}\n")));
+        let wide = level(0) + &"\n--0\n".repeat(MAX_PARTS);
+        assert!(Entity::read(wide.as_bytes()).unwrap().is_none());
+    }
+}

@@ -1,0 +1,167 @@
+//! Decodes a part's transfer encoding (RFC 2045 §6) as it is read.
+//!
+//! Decoding is lenient: characters outside the base64 alphabet are skipped, and a line that is not valid
+//! quoted-printable is kept as it is.
+
+use std::io::{self, BufRead, BufReader, Read};
+
+use mail_parser::decoders::base64::base64_decode;
+use mail_parser::decoders::quoted_printable::quoted_printable_decode;
+
+/// How many bytes are decoded in one go.
+const PIECE: u64 = 48 << 10;
+
+/// A transfer encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    /// The bytes are the content.
+    Plain,
+    Base64,
+    QuotedPrintable,
+    Uuencode,
+}
+
+impl Encoding {
+    /// The encoding with this lower-case name. None if it is unknown.
+    pub(super) fn of(name: &str) -> Option<Self> {
+        match name {
+            "" | "7bit" | "8bit" | "7-bit" | "8-bit" | "binary" => Some(Self::Plain),
+            "base64" => Some(Self::Base64),
+            "quoted-printable" => Some(Self::QuotedPrintable),
+            "x-uuencode" | "uuencode" | "x-uue" | "uue" => Some(Self::Uuencode),
+            _ => None,
+        }
+    }
+}
+
+/// The content of a part.
+pub(crate) struct Decoded<R> {
+    input: BufReader<R>,
+    encoding: Encoding,
+    /// What was read and not decoded yet.
+    carried: Vec<u8>,
+    /// What was decoded, and how much of it was handed over.
+    ready: Vec<u8>,
+    taken: usize,
+}
+
+impl<R: Read> Decoded<R> {
+    /// Decodes all of `input`.
+    pub(crate) fn new(input: R, encoding: Encoding) -> Self {
+        Self { input: BufReader::new(input), encoding, carried: Vec::new(), ready: Vec::new(), taken: 0 }
+    }
+
+    /// Decodes the next piece. Gives `false` at the end.
+    fn advance(&mut self) -> io::Result<bool> {
+        let begin = self.carried.len();
+        let mut input = self.input.by_ref().take(PIECE);
+        input.read_to_end(&mut self.carried)?;
+        let is_end = self.carried.len() == begin;
+        if is_end && self.carried.is_empty() {
+            return Ok(false);
+        }
+        self.taken = 0;
+        self.ready = match self.encoding {
+            Encoding::Plain => std::mem::take(&mut self.carried),
+            Encoding::Base64 => {
+                self.carried.retain(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte));
+                let whole = if is_end { self.carried.len() } else { self.carried.len() / 4 * 4 };
+                let rest = self.carried.split_off(whole);
+                let piece = std::mem::replace(&mut self.carried, rest);
+                base64_decode(&piece).unwrap_or_default()
+            }
+            Encoding::QuotedPrintable | Encoding::Uuencode => {
+                if !is_end {
+                    self.input.by_ref().take(PIECE).read_until(b'\n', &mut self.carried)?;
+                }
+                let piece = std::mem::take(&mut self.carried);
+                if self.encoding == Encoding::Uuencode {
+                    uudecode(&piece)
+                } else {
+                    quoted_printable_decode(&piece).unwrap_or_else(|| line_by_line(&piece))
+                }
+            }
+        };
+        Ok(true)
+    }
+}
+
+impl<R: Read> Read for Decoded<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.taken == self.ready.len() {
+            if !self.advance()? {
+                return Ok(0);
+            }
+        }
+        let mut left = self.ready.get(self.taken..).unwrap_or_default();
+        let read = left.read(buffer)?;
+        self.taken += read;
+        Ok(read)
+    }
+}
+
+fn line_by_line(piece: &[u8]) -> Vec<u8> {
+    let lines = piece.split_inclusive(|byte| *byte == b'\n');
+    lines.flat_map(|line| quoted_printable_decode(line).unwrap_or_else(|| line.to_owned())).collect()
+}
+
+/// Decodes whole lines. `begin` and `end` lines are skipped because their first letter is not a valid length.
+fn uudecode(piece: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(piece.len());
+    for line in piece.split(|byte| *byte == b'\n') {
+        let [length @ b'!'..=b'_', digits @ ..] = line.trim_ascii_end() else { continue };
+        let length = usize::from(length - b' ');
+        // Trailing spaces, which stand for zeros, may have been stripped.
+        let digit = |index: usize| digits.get(index).map_or(0, |digit| digit.wrapping_sub(b' ') & 63);
+        bytes.extend((0..length).map(|index| {
+            let (at, shift) = (index / 3 * 4 + index % 3, index % 3 * 2);
+            digit(at) << (2 + shift) | digit(at + 1) >> (4 - shift)
+        }));
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine as _;
+
+    use super::*;
+
+    fn decoded(text: &[u8], encoding: Encoding) -> Vec<u8> {
+        let mut out = Vec::new();
+        Decoded::new(text, encoding).read_to_end(&mut out).unwrap();
+        out
+    }
+
+    #[test]
+    fn long_base64_comes_out_whole() {
+        let content: Vec<u8> = (0..100_001_u32).flat_map(u32::to_le_bytes).collect();
+        let text = base64::engine::general_purpose::STANDARD.encode(&content);
+        let lines: Vec<&[u8]> = text.as_bytes().chunks(76).collect();
+        assert!(decoded(&lines.join(&b"\r\n"[..]), Encoding::Base64) == content);
+        assert_eq!(decoded(b"aGFs*bG8", Encoding::Base64), b"hallo");
+    }
+
+    #[test]
+    fn long_quoted_printable_comes_out_whole() {
+        let text = "Gr=C3=BC=C3=9Fe an al=\r\nle\r\n".repeat(10_000);
+        assert!(
+            decoded(text.as_bytes(), Encoding::QuotedPrintable)
+                == "Grüße an alle\r\n".repeat(10_000).as_bytes()
+        );
+        assert_eq!(decoded(b"100 =% sure\n=41\n", Encoding::QuotedPrintable), b"100 =% sure\nA\n");
+    }
+
+    #[test]
+    fn other_encodings_leave_the_bytes() {
+        assert_eq!(decoded(b"\xff\x00=41", Encoding::of("8bit").unwrap()), b"\xff\x00=41");
+    }
+
+    #[test]
+    fn long_uuencode_comes_out_whole() {
+        let text = format!("begin 644 a\r\n{}#80\r\n`\r\nend\r\n", "&86)C9&5F\r\n".repeat(20_000));
+        assert!(
+            decoded(text.as_bytes(), Encoding::Uuencode) == ("abcdef".repeat(20_000) + "a\0\0").as_bytes()
+        );
+    }
+}
