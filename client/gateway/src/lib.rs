@@ -39,6 +39,7 @@ pub mod files;
 pub mod gateway;
 mod internet;
 pub mod metrics;
+mod mime;
 pub mod pickup;
 pub mod receipts;
 mod recent;

@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
+use super::opened::render::Document;
 use super::texts::Texts;
 use super::visit::{Reader, Visit};
 use crate::texts::Language;
@@ -18,11 +19,11 @@ use crate::texts::Language;
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");
 
-/// What a page may do: show itself, send its own forms, and have the mail's text in a frame.
+/// What a page may do: show itself and the mail's pictures, send its own forms, and have the mail's text in a frame.
 pub(super) static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     let style = STANDARD.encode(Sha256::digest(STYLE));
     policy(&format!(
-        "style-src 'sha256-{style}'; form-action 'self'; frame-src 'self'; frame-ancestors 'none'"
+        "style-src 'sha256-{style}'; img-src data:; form-action 'self'; frame-src 'self'; frame-ancestors 'none'"
     ))
 });
 
@@ -93,19 +94,19 @@ fn document(reader: &Reader, status: StatusCode, title: &str, address: &str, con
     respond(reader, status, page)
 }
 
-/// The mail's own text, which was made harmless, as a document by itself.
-pub(super) fn text(reader: &Reader, title: &str, text: &Markup) -> Response {
+/// The mail's sanitized text as a document of its own.
+pub(super) fn text(reader: &Reader, title: &str, text: &Document) -> Response {
     let page = html! {
-        (DOCTYPE)
-        html {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) }
-                style { (PreEscaped(TEXT_STYLE)) }
-            }
-            body { (text) }
+        (PreEscaped(text.doctype))
+        (text.root)
+        head {
+            meta charset="utf-8";
+            meta name="viewport" content="width=device-width, initial-scale=1";
+            title { (title) }
+            style { (PreEscaped(TEXT_STYLE)) }
+            (text.styles)
         }
+        (text.body)
     };
     let mut response = respond(reader, StatusCode::OK, page);
     let headers = response.headers_mut();

@@ -1,6 +1,5 @@
 //! The opened mail: read on the page, downloaded, or delivered to the recipient's mailbox.
 
-use std::cell::RefCell;
 use std::io::{Read, Seek as _};
 
 use axum::body::{Body, Bytes};
@@ -13,15 +12,18 @@ use futures::stream;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
 
-use super::opened::html::{harmless, linked};
-use super::opened::{Attachment, Outline, Text, names};
+use super::opened::render::{Body as Text, Rendered};
+use super::opened::{Attachment, Omission, Outline, Role, names};
 use super::recipient::{self, Unopened};
 use super::texts::fill;
 use super::visit::{Standing, Visit, no_mail};
 use super::{fraud, page, sessions};
+use crate::mime;
 
 /// How much of a file is sent in one go.
 const PIECE: usize = 64 << 10;
+/// How far into a mail its subject is looked for, to name the download.
+const MAX_HEADER: u64 = 256 << 10;
 
 /// `GET /m/LINK/mail`: the mail on a page.
 pub(super) async fn show(visit: Visit) -> Response {
@@ -112,73 +114,101 @@ pub(super) async fn open(visit: &Visit) -> Result<Spool, Closed> {
     recipient::open(&visit.pickup, &visit.delivery).await.map_err(Closed::Mail)
 }
 
-/// The opened mail with its structure; none if it has none that can be shown.
-async fn outline(visit: &Visit) -> Result<(Spool, Option<Outline>), Closed> {
-    let (mut mail, texts) = (open(visit).await?, visit.reader.texts);
-    let read = spawn_blocking(move || {
-        let outline = Outline::read(&mut mail, texts)?;
-        mail.rewind()?;
-        Ok::<_, std::io::Error>((mail, outline))
-    });
-    Ok(read.await??)
+/// Applies `work` to the structure of the opened mail, on a thread that may block. None if the mail can't be shown.
+async fn with_outline<T: Send + 'static>(
+    visit: &Visit,
+    work: impl FnOnce(Outline) -> T + Send + 'static,
+) -> Result<Option<T>, Closed> {
+    let (mail, texts) = (open(visit).await?, visit.reader.texts);
+    Ok(spawn_blocking(move || Outline::read(mail, texts).map(|outline| outline.map(work))).await??)
 }
 
 async fn whole_page(visit: &Visit) -> Result<Response, Closed> {
-    let (texts, (_, outline)) = (visit.reader.texts, outline(visit).await?);
-    let Some(outline) = outline else {
+    let texts = visit.reader.texts;
+    let Some((rendered, outline)) = with_outline(visit, |outline| (outline.page(texts), outline)).await?
+    else {
         let content =
             html! { h1 { (texts.read.no_subject) } p.note { (texts.read.unreadable) } (keep(visit)) };
         return Ok(page::page(visit, StatusCode::OK, texts.read.no_subject, "/mail", &content));
     };
-    let subject = if outline.subject.trim().is_empty() { texts.read.no_subject } else { &outline.subject };
-    let people = [(texts.from, &outline.from), (texts.to, &outline.to), (texts.copy, &outline.copy)];
+    let subject = &outline.heading.subject;
+    let subject = if subject.is_empty() { texts.read.no_subject } else { subject };
     let content = html! {
-        h1 { (subject) }
-        dl {
-            @for (name, people) in people {
-                @if !people.is_empty() { dt { (name) } dd { (people) } }
-            }
-            @if let Some(sent) = outline.sent { dt { (texts.sent) } dd { (texts.date(sent)) } }
-        }
-        (body(visit, &outline))
-        (files(visit, &outline.files))
+        h1 dir=[(!subject.is_ascii()).then_some("auto")] { (subject) }
+        (outline.heading.render(texts))
+        (omissions(visit, &rendered))
+        @for event in &outline.events { (event.render(texts)) }
+        (body(visit, &outline, &rendered))
+        (files(visit, &outline.files, &rendered))
         (keep(visit))
     };
     Ok(page::page(visit, StatusCode::OK, subject, "/mail", &content))
 }
 
-fn body(visit: &Visit, outline: &Outline) -> Markup {
+fn body(visit: &Visit, outline: &Outline, rendered: &Rendered) -> Markup {
     let (texts, address) = (&visit.reader.texts.read, visit.path("/mail/text"));
-    let is_empty =
-        outline.text.iter().all(|text| matches!(text, Text::Plain(plain) if plain.trim().is_empty()));
-    html! {
-        @if is_empty {
-            p.soft { (texts.empty) }
-        } @else if outline.is_html() {
+    // Then there may be text that the page could not get at.
+    let is_closed =
+        [Omission::Encrypted, Omission::Wrapper].iter().any(|kind| rendered.omissions.contains(kind));
+    match &rendered.body {
+        Text::Empty => html! { @if outline.events.is_empty() && !is_closed { p.soft { (texts.empty) } } },
+        Text::Framed => html! {
             iframe src=(address) title=(texts.text) sandbox="allow-popups allow-popups-to-escape-sandbox" {}
-            p.soft { (texts.pictures) " " a href=(address) target="_blank" { (texts.alone) } }
-        } @else {
-            div.plain {
-                @for text in &outline.text {
-                    @if let Text::Plain(plain) = text { (linked(plain)) }
-                }
-            }
-        }
-        @if outline.is_cut { p.note { (texts.cut) } }
+            p.soft { a href=(address) target="_blank" { (texts.alone) } }
+            @if !rendered.links.is_empty() { p.soft { (texts.links) " " (rendered.links.join(", ")) } }
+        },
+        Text::Inline(text) => html! { div.text { (text) } },
     }
 }
 
-fn files(visit: &Visit, files: &[Attachment]) -> Markup {
-    let listed = || files.iter().enumerate().filter(|(_, file)| !file.is_in_text);
+/// What the page leaves out, with the download that has it all.
+fn omissions(visit: &Visit, rendered: &Rendered) -> Markup {
+    let texts = &visit.reader.texts.read;
+    let text = |omission: &Omission| match omission {
+        Omission::Encrypted => texts.encrypted,
+        Omission::Wrapper => texts.wrapper,
+        Omission::Truncated => texts.cut,
+        Omission::Styles => texts.styles,
+        Omission::RemotePictures => texts.remote_pictures,
+        Omission::Pictures => texts.pictures,
+        Omission::Embedded => texts.embedded,
+    };
     html! {
-        @if listed().next().is_some() {
-            h2 { (visit.reader.texts.read.files) }
-            ul.files {
-                @for (index, file) in listed() {
-                    li {
-                        a href=(visit.path(&format!("/mail/files/{}", index + 1))) download=(file.name) { (file.name) }
-                        span.soft { (page::size(file.size(), visit.reader.language)) }
-                    }
+        @if !rendered.omissions.is_empty() {
+            div.note {
+                p { b { (texts.incomplete) } }
+                ul { @for omission in &rendered.omissions { li { (text(omission)) } } }
+                p { a href=(visit.path("/mail/whole")) download { (texts.whole) } }
+            }
+        }
+    }
+}
+
+fn files(visit: &Visit, files: &[Attachment], rendered: &Rendered) -> Markup {
+    let texts = &visit.reader.texts.read;
+    let (mut attachments, mut pictures, mut sources) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, file) in files.iter().enumerate() {
+        let address = visit.path(&format!("/mail/files/{}", index + 1));
+        let link = html! { a href=(address) download=(file.name) dir="auto" { (file.name) } };
+        if file.role == Role::Source {
+            sources.push(link);
+        } else if rendered.is_in_text(file) {
+            // A style sheet can hide a picture, so those in the text are offered too.
+            pictures.push(link);
+        } else {
+            attachments.push(html! { (link) span.soft { (page::size(file.size(), visit.reader.language)) } });
+        }
+    }
+    html! {
+        @if !attachments.is_empty() {
+            h2 { (texts.files) }
+            ul.files { @for attachment in attachments { li { (attachment) } } }
+        }
+        @for (label, links) in [(texts.text_pictures, pictures), (texts.sources, sources)] {
+            @if !links.is_empty() {
+                p.soft {
+                    (label)
+                    @for (index, link) in links.iter().enumerate() { (if index > 0 { ", " } else { " " }) (link) }
                 }
             }
         }
@@ -204,20 +234,23 @@ fn keep(visit: &Visit) -> Markup {
 }
 
 async fn framed(visit: &Visit) -> Result<Response, Closed> {
-    let (mail, outline) = outline(visit).await?;
-    let Some(outline) = outline else { return Ok(no_mail(&visit.reader)) };
-    let title = visit.reader.texts.read.text;
-    let cleaned = spawn_blocking(move || {
-        let mail = RefCell::new(mail);
-        harmless(&outline.text, |id| outline.picture(id, &mut *mail.borrow_mut()))
-    });
-    Ok(page::text(&visit.reader, title, &cleaned.await?))
+    let texts = visit.reader.texts;
+    Ok(match with_outline(visit, |outline| outline.frame(texts)).await? {
+        Some(document) => page::text(&visit.reader, texts.read.text, &document),
+        None => no_mail(&visit.reader),
+    })
 }
 
 async fn mail_file(visit: &Visit) -> Result<Response, Closed> {
-    let (mail, outline) = outline(visit).await?;
-    let subject = outline.and_then(|outline| names::safe(&outline.subject));
-    let name = format!("{}.eml", subject.as_deref().unwrap_or("mail"));
+    let mut mail = open(visit).await?;
+    let read = spawn_blocking(move || {
+        let mut header = Vec::new();
+        mail.by_ref().take(MAX_HEADER).read_to_end(&mut header)?;
+        mail.rewind()?;
+        Ok::<_, std::io::Error>((mail, mime::subject(&header)))
+    });
+    let (mail, subject) = read.await??;
+    let name = format!("{}.eml", names::safe(&subject).as_deref().unwrap_or("mail"));
     let size = mail.size()?;
     let mut response = download(&name, "message/rfc822", mail)?;
     response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(size));
@@ -225,11 +258,10 @@ async fn mail_file(visit: &Visit) -> Result<Response, Closed> {
 }
 
 async fn attachment(visit: &Visit, number: &str) -> Result<Response, Closed> {
-    let (mail, outline) = outline(visit).await?;
+    let files = with_outline(visit, |outline| outline.files).await?.unwrap_or_default();
     let index = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
-    let files = outline.map(|outline| outline.files).unwrap_or_default();
     let Some(file) = index.and_then(|index| files.get(index)) else { return Ok(no_mail(&visit.reader)) };
-    Ok(download(&file.name, &file.media_type, file.read(mail)?)?)
+    Ok(download(&file.name, &file.media_type, file.read())?)
 }
 
 async fn send(visit: &Visit) -> Result<Response, Closed> {

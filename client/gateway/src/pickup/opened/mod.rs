@@ -1,190 +1,168 @@
-//! An opened mail, as its pages show it: header, text, attachments.
+//! An opened mail as its pages show it: header, text, invitations and files.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`walk`] | decides for each part whether it is shown, listed or unwrapped |
+//! | [`tnef`], [`rtf`], [`smime`], [`plain`], [`data_urls`], [`calendar`] | read one format each |
+//! | [`render`], [`html`], [`resources`] | turn the text into sanitized markup |
+//! | [`blob`], [`names`] | content on disk; file names and media types |
 //!
 //! # Guarantees
 //!
-//! - Memory does not grow with the mail: a parser sees long parts shortened ([`abridge`]), and attachments are decoded as they are sent
-//!   ([`decode`]).
-//! - Nothing of a mail becomes markup but what [`html`] has made harmless.
+//! - Every part is shown or listed for download, and whatever the text lacks is an [`Omission`] (`tests::display`).
+//! - Memory does not grow with the mail: content stays on disk, and text, pictures, parts and wrappers have limits
+//!   (`tests::limits`).
+//! - Nothing of a mail becomes markup unless [`html`] has sanitized it.
+//! - HTML reads as it does in the original (`tests::chromium`).
 
-pub(super) mod abridge;
-pub(super) mod decode;
-pub(super) mod html;
+mod blob;
+pub(super) mod calendar;
+mod data_urls;
+mod html;
 pub(super) mod names;
+mod plain;
+pub(super) mod render;
+mod resources;
+mod rtf;
+mod smime;
+mod tnef;
+mod walk;
 
-use std::io::{self, BufReader, Read, Seek, SeekFrom, Take};
-use std::ops::Range;
+use std::collections::BTreeSet;
+use std::io::{self, Read};
 
 use fairpost::Timestamp;
-use mail_parser::{Address, Message, MessageParser, MessagePart, MimeHeaders as _, PartType};
+use fairpost::spool::Spool;
 
-use crate::pickup::texts::{Texts, fill};
-use abridge::Abridged;
-use decode::{Decoded, Encoding};
+use crate::mime::{Decoded, Encoding, Entity};
+use crate::pickup::texts::Texts;
+use blob::Blob;
+use calendar::Event;
 
-/// The largest picture that is shown within a text, and how large all of them may be together, in bytes as they are in the mail.
-const LARGEST_PICTURE: u64 = 1 << 20;
-const ALL_PICTURES: u64 = 4 << 20;
-/// Pictures that any browser shows, and that hold no script.
-const PICTURES: [&str; 5] = ["image/png", "image/jpeg", "image/gif", "image/webp", "image/bmp"];
+/// How many mailboxes of an address field are shown.
+const MAX_MAILBOXES: usize = 50;
 
 /// A mail's structure.
+#[derive(Default)]
 pub(super) struct Outline {
-    pub(super) subject: String,
-    pub(super) from: String,
-    pub(super) to: String,
-    pub(super) copy: String,
-    pub(super) sent: Option<Timestamp>,
-    pub(super) text: Vec<Text>,
-    /// Whether the text goes on in the mail.
-    pub(super) is_cut: bool,
+    pub(super) heading: Heading,
+    blocks: Vec<Block>,
+    pub(super) events: Vec<Event>,
     pub(super) files: Vec<Attachment>,
+    omissions: BTreeSet<Omission>,
+}
+
+/// The header fields that are shown of a message.
+#[derive(Default)]
+pub(super) struct Heading {
+    pub(super) subject: String,
+    from: Vec<String>,
+    to: Vec<String>,
+    copy: Vec<String>,
+    sent: Option<Timestamp>,
 }
 
 /// A piece of the mail's text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Text {
+enum Block {
     Plain(String),
-    /// As the sender wrote it: not harmless.
-    Html(String),
+    /// Not yet sanitized. It can refer to the files of the same message.
+    Html {
+        source: String,
+        message: usize,
+    },
+    /// A picture between two texts, by its [`Attachment::key`].
+    Picture(usize),
+    /// The start of a forwarded message.
+    Forwarded(Heading),
 }
 
-/// A part of the mail that is a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Something that the page leaves out, and tells the reader about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Omission {
+    Encrypted,
+    /// A container or an encoding that could not be opened.
+    Wrapper,
+    /// Text or files beyond a limit.
+    Truncated,
+    /// Formatting that could change the meaning.
+    Styles,
+    RemotePictures,
+    /// Pictures that are missing, too large or in an unsupported format.
+    Pictures,
+    /// Forms, frames, video and the like.
+    Embedded,
+}
+
+/// A part of the mail that can be downloaded.
 pub(super) struct Attachment {
-    /// Its name, safe as a file's name.
+    /// Safe to use as a file name.
     pub(super) name: String,
-    /// A media type that a browser may be told.
+    /// Safe to send to a browser.
     pub(super) media_type: String,
-    /// Whether it is shown within the text.
-    pub(super) is_in_text: bool,
-    id: Option<String>,
+    pub(super) role: Role,
+    /// Identifies it while the files are still being reordered.
+    key: usize,
+    /// Counts the mail and the messages that are forwarded in it.
+    message: usize,
+    /// The URLs by which HTML can refer to it.
+    urls: Vec<String>,
+    /// Its media type, if its content is a picture that browsers show and that can hold no script.
+    picture_type: Option<&'static str>,
+    content: Blob,
     encoding: Encoding,
-    /// Where it lies in the mail.
-    place: Range<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The sender attached it.
+    Attached,
+    /// It belongs to the text, which may or may not draw it.
+    Inline,
+    /// Another form of something that is shown: an alternative text, or a container that was opened.
+    Source,
 }
 
 impl Outline {
-    /// Reads a mail. None if it is no mail that can be shown.
-    pub(super) fn read(mail: impl Read, texts: &Texts) -> io::Result<Option<Self>> {
-        let Some(abridged) = Abridged::read(BufReader::new(mail))? else { return Ok(None) };
-        let parsed = MessageParser::new().parse(&abridged.bytes);
-        Ok(parsed.map(|message| Self::of(&message, &abridged, texts)))
+    /// Reads a mail. None if it has too many parts to be shown.
+    pub(super) fn read(mail: Spool, texts: &Texts) -> io::Result<Option<Self>> {
+        let mail = Blob::new(mail)?;
+        let Some(entity) = Entity::read(mail.reader())? else { return Ok(None) };
+        walk::outline(&entity, &mail, texts).map(Some)
     }
+}
 
-    fn of(message: &Message<'_>, abridged: &Abridged, texts: &Texts) -> Self {
-        let mut text = Vec::new();
-        let mut is_cut = false;
-        for part in message.html_bodies() {
-            text.push(match &part.body {
-                PartType::Text(plain) => Text::Plain(plain.clone().into_owned()),
-                PartType::Html(html) => Text::Html(html.clone().into_owned()),
-                _ => continue,
-            });
-            is_cut |= abridged.is_cut(&(part.offset_body..part.offset_end));
-        }
-        let mut outline = Self {
-            subject: message.subject().unwrap_or_default().to_owned(),
-            from: people(message.from()),
-            to: people(message.to()),
-            copy: people(message.cc()),
-            sent: message
-                .date()
-                .and_then(|date| u64::try_from(date.to_timestamp()).ok().and_then(Timestamp::from_seconds)),
-            text,
-            is_cut,
-            files: Vec::new(),
-        };
-        let mut room = ALL_PICTURES;
-        for (index, part) in message.attachments().enumerate() {
-            let mut file = Attachment::of(part, abridged, texts, index + 1);
-            let size = file.place.end - file.place.start;
-            if size <= LARGEST_PICTURE.min(room) && outline.shows(&file) {
-                file.is_in_text = true;
-                room -= size;
+impl Heading {
+    fn of(message: &Entity) -> Self {
+        let (header, charset) = (&message.header, message.charset());
+        let mailboxes = |name| {
+            let mut mailboxes = header.mailboxes(name, charset.as_deref());
+            if mailboxes.len() > MAX_MAILBOXES {
+                mailboxes.truncate(MAX_MAILBOXES);
+                mailboxes.push("…".to_owned());
             }
-            outline.files.push(file);
-        }
-        outline
-    }
-
-    /// Whether it has text that is HTML, which must be made harmless.
-    pub(super) fn is_html(&self) -> bool {
-        self.text.iter().any(|text| matches!(text, Text::Html(_)))
-    }
-
-    /// Whether the text asks for this picture, and a browser can show it.
-    fn shows(&self, file: &Attachment) -> bool {
-        let Some(id) = file.id.as_deref().filter(|_| PICTURES.contains(&file.media_type.as_str())) else {
-            return false;
+            mailboxes
         };
-        self.text.iter().any(|text| matches!(text, Text::Html(html) if html::asks_for(html, id)))
-    }
-
-    /// The picture with this Content-ID as a `data:` address, if it is shown within the text.
-    pub(super) fn picture(&self, id: &str, mail: &mut (impl Read + Seek)) -> Option<String> {
-        use base64::Engine as _;
-        let file = self.files.iter().find(|file| file.is_in_text && file.id.as_deref() == Some(id))?;
-        let mut bytes = Vec::new();
-        file.read(mail).ok()?.read_to_end(&mut bytes).ok()?;
-        let bytes = base64::engine::general_purpose::STANDARD.encode(bytes);
-        Some(format!("data:{};base64,{bytes}", file.media_type))
+        Self {
+            subject: plain::directed(&header.text("subject", charset.as_deref())),
+            from: mailboxes("from"),
+            to: mailboxes("to"),
+            copy: mailboxes("cc"),
+            sent: header.date().and_then(Timestamp::from_seconds),
+        }
     }
 }
 
 impl Attachment {
-    fn of(part: &MessagePart<'_>, abridged: &Abridged, texts: &Texts, number: usize) -> Self {
-        let declared = part.content_type().map(|declared| {
-            format!("{}/{}", declared.ctype(), declared.subtype().unwrap_or_default()).to_ascii_lowercase()
-        });
-        let mut media_type = names::media_type(declared.as_deref().unwrap_or_default()).to_owned();
-        let fallback = || fill(texts.read.file, &[("number", &number.to_string())]);
-        let name = match (&part.body, part.attachment_name()) {
-            (PartType::Message(forwarded), None) => {
-                "message/rfc822".clone_into(&mut media_type);
-                let subject = forwarded.subject().filter(|subject| !subject.trim().is_empty());
-                names::safe(&format!("{}.eml", subject.unwrap_or(texts.read.forwarded)))
-            }
-            (_, Some(name)) => names::safe(name),
-            (_, None) => None,
-        };
-        Self {
-            name: name.unwrap_or_else(fallback),
-            media_type,
-            is_in_text: false,
-            id: part.content_id().map(str::to_owned),
-            encoding: Encoding::of(part.content_transfer_encoding().unwrap_or_default()),
-            place: abridged.place(&(part.offset_body..part.offset_end)),
+    /// About how many bytes it has.
+    pub(super) fn size(&self) -> u64 {
+        match self.encoding {
+            // A line of 78 bytes holds 57.
+            Encoding::Base64 | Encoding::Uuencode => self.content.len() * 57 / 78,
+            Encoding::Plain | Encoding::QuotedPrintable => self.content.len(),
         }
     }
 
-    /// About how many bytes it has.
-    pub(super) fn size(&self) -> u64 {
-        let size = self.place.end - self.place.start;
-        // Of 78 bytes in a line of base64, 57 are left.
-        if self.encoding == Encoding::Base64 { size * 57 / 78 } else { size }
+    pub(super) fn read(&self) -> impl Read + Send + use<> {
+        Decoded::new(self.content.clone(), self.encoding)
     }
-
-    /// Its content, out of its mail.
-    pub(super) fn read<M: Read + Seek>(&self, mut mail: M) -> io::Result<Decoded<Take<M>>> {
-        mail.seek(SeekFrom::Start(self.place.start))?;
-        Ok(Decoded::new(mail.take(self.place.end - self.place.start), self.encoding))
-    }
-}
-
-/// Names and addresses, as a mail program shows them.
-fn people(addresses: Option<&Address<'_>>) -> String {
-    /// How many are shown.
-    const MOST: usize = 50;
-    let Some(addresses) = addresses else { return String::new() };
-    let shown = addresses.iter().take(MOST).filter_map(|person| match (&person.name, &person.address) {
-        (Some(name), Some(address)) if name != address => Some(format!("{name} <{address}>")),
-        (_, Some(address)) => Some(address.to_string()),
-        (Some(name), None) => Some(name.to_string()),
-        (None, None) => None,
-    });
-    let mut shown: Vec<String> = shown.collect();
-    if addresses.iter().nth(MOST).is_some() {
-        shown.push("…".to_owned());
-    }
-    shown.join(", ")
 }

@@ -4,13 +4,77 @@
 const LONGEST: usize = 120;
 /// What a browser may take for a page, or run.
 const ACTIVE: [&str; 4] = ["html", "svg", "script", "flash"];
+/// The usual extensions of types for which `mime_guess` knows several or none.
+const EXTENSIONS: [(&str, &str); 30] = [
+    ("application/ics", "ics"),
+    ("application/ms-tnef", "dat"),
+    ("application/msword", "doc"),
+    ("application/pgp-encrypted", "txt"),
+    ("application/pgp-keys", "asc"),
+    ("application/pgp-signature", "asc"),
+    ("application/pkcs7-mime", "p7m"),
+    ("application/postscript", "ps"),
+    ("application/vnd.ms-excel", "xls"),
+    ("application/vnd.ms-powerpoint", "ppt"),
+    ("application/x-pkcs7-mime", "p7m"),
+    ("application/x-pkcs7-signature", "p7s"),
+    ("application/xml", "xml"),
+    ("application/zip", "zip"),
+    ("audio/mpeg", "mp3"),
+    ("audio/ogg", "ogg"),
+    ("image/jpeg", "jpg"),
+    ("message/delivery-status", "txt"),
+    ("message/disposition-notification", "txt"),
+    ("message/global", "eml"),
+    ("message/rfc822", "eml"),
+    ("text/calendar", "ics"),
+    ("text/html", "html"),
+    ("text/markdown", "md"),
+    ("text/plain", "txt"),
+    ("text/rtf", "rtf"),
+    ("text/vcard", "vcf"),
+    ("text/xml", "xml"),
+    ("video/mp4", "mp4"),
+    ("video/quicktime", "mov"),
+];
+pub(super) const UNKNOWN_TYPE: &str = "application/octet-stream";
+
+/// The extension for a file of this type that has no name. `head` is the start of its content.
+pub(super) fn extension(media_type: &str, head: &[u8]) -> &'static str {
+    let known = |media_type: &str| {
+        let usual =
+            EXTENSIONS.iter().find(|(known, _)| *known == media_type).map(|(_, extension)| *extension);
+        usual.or_else(|| mime_guess::get_mime_extensions_str(media_type)?.first().copied())
+    };
+    let declared = Some(media_type).filter(|declared| *declared != UNKNOWN_TYPE && !declared.contains('*'));
+    let fallback = if media_type.starts_with("text/") { "txt" } else { "bin" };
+    declared.and_then(known).or_else(|| sniff(head).and_then(known)).unwrap_or(fallback)
+}
+
+/// The media type that the start of a file shows. Its picture types are those that can hold no script.
+pub(super) fn sniff(head: &[u8]) -> Option<&'static str> {
+    Some(match head {
+        [0x89, b'P', b'N', b'G', ..] => "image/png",
+        [0xff, 0xd8, 0xff, ..] => "image/jpeg",
+        [b'G', b'I', b'F', b'8', ..] => "image/gif",
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => "image/webp",
+        [_, _, _, _, b'f', b't', b'y', b'p', b'a', b'v', b'i', b'f', ..] => "image/avif",
+        [b'B', b'M', _, _, _, _, 0, 0, 0, 0, ..] => "image/bmp",
+        [b'%', b'P', b'D', b'F', ..] => "application/pdf",
+        [b'P', b'K', 3, 4, ..] => "application/zip",
+        _ => return None,
+    })
+}
 
 /// A name that stays in its folder, shows its true ending and has no control characters. None if nothing is left of it.
 pub(crate) fn safe(name: &str) -> Option<String> {
-    // Of a path only the last part was meant.
-    let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
+    // Some clients send the whole Windows path. Any other slash is part of the name, as in "Invoice 12/2026".
+    let is_path = name.get(1..3) == Some(":\\");
+    let name = if is_path { name.rsplit('\\').next().unwrap_or_default() } else { name };
     let name: String = name.chars().filter(|letter| !is_hidden(*letter)).collect();
-    let name = name.replace(['<', '>', ':', '"', '|', '?', '*'], "_");
+    let name = name
+        .trim_start_matches(['.', '/', '\\', ' '])
+        .replace(['/', '\\', '<', '>', ':', '"', '|', '?', '*'], "_");
     let name = name.trim().trim_start_matches('.').trim_end_matches(['.', ' ']);
     let length = name.chars().count();
     let name = if length > LONGEST {
@@ -72,7 +136,7 @@ pub(crate) fn media_type(declared: &str) -> &str {
     let is_type = declared.len() <= 127
         && declared.split_once('/').is_some_and(|(kind, sub)| is_token(kind) && is_token(sub));
     let is_active = declared.ends_with("xml") || ACTIVE.iter().any(|active| declared.contains(active));
-    if is_type && !is_active { declared } else { "application/octet-stream" }
+    if is_type && !is_active { declared } else { UNKNOWN_TYPE }
 }
 
 #[cfg(test)]
@@ -82,7 +146,8 @@ mod tests {
     #[test]
     fn names_stay_in_their_folder() {
         let cases = [
-            ("../../etc/passwd", Some("passwd")),
+            ("../../etc/passwd", Some("etc_passwd")),
+            ("Rechnung 12/2026.pdf", Some("Rechnung 12_2026.pdf")),
             ("C:\\Users\\Anna\\Bill.pdf", Some("Bill.pdf")),
             (".bashrc", Some("bashrc")),
             ("in\u{202e}fdp.exe", Some("infdp.exe")),

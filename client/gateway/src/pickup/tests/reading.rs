@@ -27,11 +27,11 @@ async fn hostile_html_is_harmless_in_its_frame() {
     let mut browser = world.accept(&delivery).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(
-        page.text().contains("<h1>Grüße</h1>") && page.text().contains("sandbox=\"allow-popups"),
+        page.text().contains(">Grüße</h1>") && page.text().contains("sandbox=\"allow-popups"),
         "{}",
         page.text()
     );
-    assert!(!page.text().contains("bank.example"));
+    assert!(!page.text().contains("bank.example") && page.text().contains("lead to: evil.example</p>"));
     let text = browser.get(&format!("/m/{}/mail/text", delivery.link)).await;
     for trace in ["<script", "alert", "spy.example", "<form", "<input"] {
         assert!(!text.text().contains(trace), "{trace}\n{}", text.text());
@@ -49,9 +49,13 @@ async fn attachments_are_saved_and_never_shown() {
     let delivery = world.deliver(RICH).await;
     let mut browser = world.accept(&delivery).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
-    // The picture in the text is no file of its own.
-    assert_eq!(page.text().matches("/mail/files/").count(), 2, "{}", page.text());
-    assert!(page.text().contains("Vertrag Müller.pdf") && !page.text().contains("<b>"), "{}", page.text());
+    // The picture in the text comes after the attachments.
+    assert_eq!(page.text().matches("/mail/files/").count(), 3, "{}", page.text());
+    assert!(
+        page.text().contains("Vertrag Müller.pdf") && !page.text().contains("<b>.html"),
+        "{}",
+        page.text()
+    );
     let files: Vec<&str> =
         page.text().split("href=\"").skip(1).map(|after| after.split('"').next().unwrap()).collect();
     let files: Vec<&str> = files.into_iter().filter(|address| address.contains("/mail/files/")).collect();

@@ -1,0 +1,93 @@
+//! Content that stays on disk: ranges of the opened mail's temporary file, to which unwrapped content is appended.
+
+use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use fairpost::spool::Spool;
+
+use crate::mime::{Decoded, Encoding};
+
+/// How much is copied at a time.
+const PIECE: u64 = 64 << 10;
+
+/// A range of the file. Reading consumes it from the front; clones read independently.
+#[derive(Clone)]
+pub(super) struct Blob {
+    file: Arc<Mutex<Spool>>,
+    range: Range<u64>,
+}
+
+impl Blob {
+    pub(super) fn new(file: Spool) -> io::Result<Self> {
+        Ok(Self { range: 0..file.size()?, file: Arc::new(Mutex::new(file)) })
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
+    /// A range relative to its start, clamped to its end.
+    pub(super) fn slice(&self, range: Range<u64>) -> Self {
+        let end = self.range.start.saturating_add(range.end).min(self.range.end);
+        Self { file: self.file.clone(), range: self.range.start.saturating_add(range.start).min(end)..end }
+    }
+
+    pub(super) fn reader(&self) -> BufReader<Self> {
+        BufReader::new(self.clone())
+    }
+
+    /// Its content without a transfer encoding. The limit stops forged uuencode, whose lines can claim any length.
+    pub(super) fn decoded(&self, encoding: Encoding) -> impl Read + Send + use<> {
+        Decoded::new(self.clone(), encoding).take(2 * self.len() + 1024)
+    }
+
+    /// Its first bytes.
+    pub(super) fn head(&self, limit: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.slice(0..limit).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Appends `content`, which may itself be read from the file, to the file.
+    pub(super) fn store(&self, mut content: impl Read) -> io::Result<Self> {
+        let start = self.lock().size()?;
+        let (mut end, mut piece) = (start, Vec::new());
+        while content.by_ref().take(PIECE).read_to_end(&mut piece)? > 0 {
+            let mut file = self.lock();
+            file.seek(SeekFrom::Start(end))?;
+            file.write_all(&piece)?;
+            end += piece.len() as u64;
+            piece.clear();
+        }
+        Ok(Self { file: self.file.clone(), range: start..end })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Spool> {
+        // Every access seeks first, so a panic leaves no state behind.
+        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Read for Blob {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut file = self.lock();
+        file.seek(SeekFrom::Start(self.range.start))?;
+        let read = Read::by_ref(&mut *file).take(self.len()).read(buffer)?;
+        drop(file);
+        self.range.start += read as u64;
+        Ok(read)
+    }
+}
+
+/// Whether a parser failed because of its input, and not because of the disk.
+pub(super) fn is_malformed(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+}
+
+/// The next `N` bytes.
+pub(super) fn bytes<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    input.read_exact(&mut bytes)?;
+    Ok(bytes)
+}

@@ -1,0 +1,194 @@
+//! The events in an iCalendar part (RFC 5545), as far as a reader needs them: what, when and where.
+
+use maud::{Markup, html};
+use time::macros::format_description;
+use time::{Date, Duration, PrimitiveDateTime, Time};
+
+use super::plain::linked;
+use crate::mime::charset;
+use crate::pickup::texts::{Texts, fill};
+
+#[derive(Default, PartialEq)]
+pub(crate) struct Event {
+    summary: String,
+    start: Option<Moment>,
+    end: Option<Moment>,
+    duration: Option<Duration>,
+    location: String,
+    organizer: String,
+    description: String,
+    is_recurring: bool,
+    is_cancelled: bool,
+}
+
+/// A time in the sender's zone. It is not converted, since the reader's zone is unknown.
+#[derive(Clone, PartialEq)]
+enum Moment {
+    Day(Date),
+    Time { at: PrimitiveDateTime, zone: String },
+    Unparsed(String),
+}
+
+/// The first `limit` events.
+pub(super) fn events(calendar: &[u8], label: Option<&str>, limit: usize) -> Vec<Event> {
+    // Lines are unfolded as bytes, because they can be folded within a character.
+    let mut unfolded = Vec::with_capacity(calendar.len());
+    for line in calendar.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line)) {
+        match line {
+            [b' ' | b'\t', rest @ ..] => unfolded.extend(rest),
+            _ => unfolded.extend(b"\n".iter().chain(line)),
+        }
+    }
+    let unfolded = charset::decode(&unfolded, label);
+    let (mut events, mut current, mut is_cancelled) = (Vec::new(), None, false);
+    // The depth of components within the event, such as alarms, which have properties of the same names.
+    let mut depth = 0;
+    for (name, parameters, value) in unfolded.lines().filter_map(content_line) {
+        match (name.to_ascii_uppercase().as_str(), &mut current) {
+            ("METHOD", None) => is_cancelled = value.eq_ignore_ascii_case("CANCEL"),
+            ("BEGIN", None) if value.eq_ignore_ascii_case("VEVENT") && events.len() < limit => {
+                current = Some(Event { is_cancelled, ..Event::default() });
+            }
+            ("BEGIN", Some(_)) => depth += 1,
+            ("END", Some(_)) if depth > 0 => depth -= 1,
+            ("END", Some(_)) => events.extend(current.take()),
+            (name, Some(event)) if depth == 0 => event.set(name, parameters, value),
+            _ => {}
+        }
+    }
+    events.extend(current);
+    events
+}
+
+/// Splits `NAME;PARAMETERS:VALUE`.
+fn content_line(line: &str) -> Option<(&str, &str, &str)> {
+    let mut is_quoted = false;
+    let (head, value) = line.split_once(|letter| {
+        is_quoted ^= letter == '"';
+        letter == ':' && !is_quoted
+    })?;
+    let (name, parameters) = head.split_once(';').unwrap_or((head, ""));
+    Some((name, parameters, value.trim()))
+}
+
+fn parameter<'a>(parameters: &'a str, name: &str) -> Option<&'a str> {
+    let mut pairs = parameters.split(';').filter_map(|parameter| parameter.split_once('='));
+    pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim_matches('"'))
+}
+
+fn unescape(value: &str) -> String {
+    let unescape =
+        |piece: &str| piece.replace("\\n", "\n").replace("\\N", "\n").replace("\\,", ",").replace("\\;", ";");
+    value.split("\\\\").map(unescape).collect::<Vec<_>>().join("\\").trim().to_owned()
+}
+
+/// A duration such as `P1DT2H30M`.
+fn duration(value: &str) -> Option<Duration> {
+    let mut seconds = 0_i64;
+    for term in
+        value.trim_start_matches('+').strip_prefix('P')?.replace('T', "").split_inclusive(char::is_alphabetic)
+    {
+        let (number, unit) = term.split_at_checked(term.len() - 1)?;
+        let units = [("W", 604_800), ("D", 86_400), ("H", 3600), ("M", 60), ("S", 1)];
+        let (_, factor) = units.into_iter().find(|(name, _)| *name == unit)?;
+        seconds = seconds.checked_add(i64::from(number.parse::<u32>().ok()?) * factor)?;
+    }
+    Some(Duration::seconds(seconds))
+}
+
+impl Event {
+    fn set(&mut self, name: &str, parameters: &str, value: &str) {
+        match name {
+            "SUMMARY" => self.summary = unescape(value),
+            "LOCATION" => self.location = unescape(value),
+            "DESCRIPTION" => self.description = unescape(value),
+            "DTSTART" => self.start = Some(Moment::parse(parameters, value)),
+            "DTEND" => self.end = Some(Moment::parse(parameters, value)),
+            "DURATION" => self.duration = duration(value),
+            "RRULE" | "RDATE" => self.is_recurring = true,
+            "STATUS" => self.is_cancelled |= value.eq_ignore_ascii_case("CANCELLED"),
+            "ORGANIZER" => {
+                let address = value.split_once(':').map_or(value, |(_, address)| address);
+                let name = parameter(parameters, "CN");
+                self.organizer =
+                    name.map_or_else(|| address.to_owned(), |name| format!("{name} <{address}>"));
+            }
+            _ => {}
+        }
+    }
+
+    /// The end as people state it: an all-day event's DTEND is the day after its last day.
+    fn last(&self) -> Option<Moment> {
+        let end = self.end.clone().or_else(|| self.start.clone()?.after(self.duration?))?;
+        let last = if let Moment::Day(day) = end { Moment::Day(day.previous_day()?) } else { end };
+        Some(last).filter(|last| Some(last) != self.start.as_ref())
+    }
+
+    pub(crate) fn render(&self, texts: &Texts) -> Markup {
+        let (read, moment) = (&texts.read, |moment: Option<Moment>| moment.map(|moment| moment.text(texts)));
+        let rows = [
+            (read.event_start, moment(self.start.clone()).unwrap_or_default()),
+            (read.event_end, moment(self.last()).unwrap_or_default()),
+            (read.event_place, self.location.clone()),
+            (read.event_organizer, self.organizer.clone()),
+        ];
+        html! {
+            section.event {
+                h2 {
+                    (if self.is_cancelled { read.event_cancelled } else { read.event })
+                    @if !self.summary.is_empty() { ": " bdi { (self.summary) } }
+                }
+                dl {
+                    @for (name, value) in rows {
+                        @if !value.is_empty() { dt { (name) } dd { bdi { (value) } } }
+                    }
+                }
+                @if self.is_recurring { p { (read.event_recurring) } }
+                @if !self.description.is_empty() { div.plain dir="auto" { (linked(&self.description)) } }
+            }
+        }
+    }
+}
+
+impl Moment {
+    fn parse(parameters: &str, value: &str) -> Self {
+        let day = |day| Date::parse(day, format_description!("[year][month][day]")).ok();
+        let parsed = match value.split_once('T') {
+            None => day(value).map(Self::Day),
+            Some((date, time)) => {
+                let zone = if time.ends_with('Z') { Some("UTC") } else { parameter(parameters, "TZID") };
+                let time =
+                    Time::parse(time.trim_end_matches('Z'), format_description!("[hour][minute][second]"));
+                let zone = zone.unwrap_or_default().to_owned();
+                day(date).zip(time.ok()).map(|(day, time)| Self::Time { at: day.with_time(time), zone })
+            }
+        };
+        parsed.unwrap_or_else(|| Self::Unparsed(value.to_owned()))
+    }
+
+    fn after(self, duration: Duration) -> Option<Self> {
+        match self {
+            Self::Day(day) => day.midnight().checked_add(duration).map(|at| Self::Day(at.date())),
+            Self::Time { at, zone } => Some(Self::Time { at: at.checked_add(duration)?, zone }),
+            Self::Unparsed(_) => None,
+        }
+    }
+
+    fn text(&self, texts: &Texts) -> String {
+        let day = |date: Date| {
+            let month =
+                texts.months.get(usize::from(u8::from(date.month())) - 1).copied().unwrap_or_default();
+            let (day, year) = (date.day().to_string(), date.year().to_string());
+            fill(texts.read.event_day, &[("day", &day), ("month", month), ("year", &year)])
+        };
+        match self {
+            Self::Day(date) => day(*date),
+            Self::Time { at, zone } => {
+                format!("{}, {:02}:{:02} {zone}", day(at.date()), at.hour(), at.minute())
+                    .trim_end()
+                    .to_owned()
+            }
+            Self::Unparsed(value) => value.clone(),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Plain text: the uuencoded files in it, its direction, and its web addresses.
+
+use std::io::{self, BufRead as _, Read as _};
+
+use maud::{Markup, PreEscaped, Render as _};
+use url::Url;
+
+use super::blob::Blob;
+
+/// Longer lines are read in pieces.
+const MAX_LINE: u64 = 4 << 10;
+/// Further uuencoded files stay in the text.
+const MAX_FILES: usize = 100;
+
+/// A text without its uuencoded files.
+#[derive(Default)]
+pub(super) struct Split {
+    pub(super) text: Vec<u8>,
+    pub(super) is_truncated: bool,
+    /// Raw names, and content that is still uuencoded.
+    pub(super) files: Vec<(Vec<u8>, Blob)>,
+}
+
+/// A `begin` line whose `end` has not been seen yet. Until then, what follows counts as text.
+struct Begin {
+    name: Vec<u8>,
+    start: u64,
+    text_length: usize,
+    was_truncated: bool,
+}
+
+/// Keeps about `limit` bytes of text, and finds the files in all of it.
+pub(super) fn split(content: &Blob, limit: usize) -> io::Result<Split> {
+    let (mut split, mut input) = (Split::default(), content.reader());
+    let (mut line, mut offset, mut begin) = (Vec::new(), 0, None);
+    while input.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? > 0 {
+        let (end, trimmed) = (offset + line.len() as u64, line.trim_ascii_end());
+        if let Some(name) = file_name(trimmed).filter(|_| split.files.len() < MAX_FILES) {
+            let (text_length, was_truncated) = (split.text.len(), split.is_truncated);
+            begin = Some(Begin { name: name.to_vec(), start: end, text_length, was_truncated });
+        } else if trimmed != b"end"
+            && begin.is_some()
+            && !trimmed.iter().all(|byte| (b' '..=b'`').contains(byte))
+        {
+            begin = None;
+        }
+        if let Some(begin) = begin.take_if(|_| trimmed == b"end") {
+            split.files.push((begin.name, content.slice(begin.start..offset)));
+            split.text.truncate(begin.text_length);
+            split.is_truncated = begin.was_truncated;
+        } else if split.text.len() < limit {
+            split.text.extend(&line);
+        } else {
+            split.is_truncated = true;
+        }
+        offset = end;
+        line.clear();
+    }
+    Ok(split)
+}
+
+/// The name in a line such as `begin 644 name`.
+fn file_name(line: &[u8]) -> Option<&[u8]> {
+    let mut fields = line.strip_prefix(b"begin ")?.splitn(2, |byte| *byte == b' ');
+    let is_mode = |mode: &&[u8]| {
+        (3..=6).contains(&mode.len()) && mode.iter().all(|digit| (b'0'..=b'7').contains(digit))
+    };
+    fields.next().filter(is_mode).and(fields.next())
+}
+
+/// Browsers take a line's direction from its first letter. This puts a right-to-left mark before lines that are mostly
+/// right-to-left but start with a Latin word, such as "Re:".
+pub(super) fn directed(text: &str) -> String {
+    let is_right_to_left =
+        |letter| matches!(letter, '\u{590}'..='\u{8ff}' | '\u{fb1d}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}');
+    let mut directed = String::with_capacity(text.len());
+    for line in text.split_inclusive('\n') {
+        let initials =
+            line.split_whitespace().filter_map(|word| word.chars().find(|letter| letter.is_alphabetic()));
+        let mut words = initials.map(is_right_to_left).peekable();
+        if words.peek() == Some(&false) && words.map(|is| if is { 1 } else { -1 }).sum::<i32>() > 0 {
+            directed.push('\u{200f}');
+        }
+        directed.push_str(line);
+    }
+    directed
+}
+
+/// Plain text with its web addresses as links. Each is its own label, so it shows where it leads.
+pub(super) fn linked(plain: &str) -> Markup {
+    let mut out = String::with_capacity(plain.len() + 256);
+    for word in plain.split_inclusive(char::is_whitespace) {
+        let begin = ["https://", "http://"].iter().filter_map(|scheme| word.find(scheme)).min();
+        let (before, address) = word.split_at(begin.unwrap_or(word.len()));
+        let address_end = address
+            .find(|letter: char| letter.is_whitespace() || "<>\"".contains(letter))
+            .unwrap_or(address.len());
+        let address_end = address
+            .get(..address_end)
+            .unwrap_or_default()
+            .trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '\''])
+            .len();
+        let (address, after) = address.split_at(address_end);
+        before.render_to(&mut out);
+        match Url::parse(address).ok().filter(|url| url.host_str().is_some()) {
+            Some(url) => {
+                maud::html! { a href=(url.as_str()) target="_blank" rel="noopener noreferrer" { (address) } }
+                    .render_to(&mut out)
+            }
+            None => address.render_to(&mut out),
+        }
+        after.render_to(&mut out);
+    }
+    PreEscaped(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn most_words_decide_a_lines_direction() {
+        let text = directed("Re: שלום עולם\nשלום EUR\nHe said שלום\n900");
+        assert_eq!(text, "\u{200f}Re: שלום עולם\nשלום EUR\nHe said שלום\n900");
+    }
+
+    #[test]
+    fn addresses_in_plain_text_are_links() {
+        let text = linked("See https://a.example/b?c=1&d=2, <b> or (http://x.example).\nBye").into_string();
+        assert_eq!(
+            text,
+            "See <a href=\"https://a.example/b?c=1&amp;d=2\" target=\"_blank\" rel=\"noopener noreferrer\">\
+             https://a.example/b?c=1&amp;d=2</a>, \
+             &lt;b&gt; or (<a href=\"http://x.example/\" \
+             target=\"_blank\" rel=\"noopener noreferrer\">http://x.example</a>).\nBye"
+        );
+    }
+}

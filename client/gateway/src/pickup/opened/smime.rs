@@ -1,0 +1,134 @@
+//! The content of opaque-signed S/MIME (RFC 8551 §3.5.2, RFC 5652 §5). The signature is not verified.
+//!
+//! Mail clients write BER with indefinite lengths, which DER parsers refuse. The content is streamed.
+
+use std::io::{self, BufReader, ErrorKind, Read};
+
+use super::blob::{Blob, bytes};
+
+const INTEGER: u8 = 0x02;
+const OCTET_STRING: u8 = 0x04;
+const OID: u8 = 0x06;
+const CONSTRUCTED_OCTET_STRING: u8 = 0x24;
+const SEQUENCE: u8 = 0x30;
+const SET: u8 = 0x31;
+const EXPLICIT_0: u8 = 0xa0;
+const END_OF_CONTENTS: u8 = 0;
+
+/// 1.2.840.113549.1.7.2, 1.2.840.113549.1.7.3 and 1.2.840.113549.1.9.16.1.23.
+const SIGNED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02";
+const ENVELOPED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x03";
+const AUTH_ENVELOPED_DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x09\x10\x01\x17";
+
+pub(super) enum Content {
+    Signed(Blob),
+    Encrypted,
+}
+
+/// Opens a CMS ContentInfo.
+pub(super) fn open(cms: &Blob) -> io::Result<Content> {
+    let mut ber = Ber { input: cms.reader(), offset: 0 };
+    ber.enter(SEQUENCE)?;
+    let length = ber.enter(OID)?.unwrap_or_default();
+    let content_type = cms.slice(ber.offset..ber.offset + length).head(16)?;
+    match content_type.as_slice() {
+        SIGNED_DATA => ber.skip(length)?,
+        ENVELOPED_DATA | AUTH_ENVELOPED_DATA => return Ok(Content::Encrypted),
+        _ => return Err(ErrorKind::InvalidData.into()),
+    }
+    ber.enter(EXPLICIT_0)?;
+    ber.enter(SEQUENCE)?;
+    // The version and the digest algorithms, then encapContentInfo with its type.
+    ber.skip_value(INTEGER)?;
+    ber.skip_value(SET)?;
+    ber.enter(SEQUENCE)?;
+    ber.skip_value(OID)?;
+    let end = ber.enter(EXPLICIT_0)?.map(|length| ber.offset + length);
+    cms.store(Octets { ber, end, left: 0, open: usize::from(end.is_none()) }).map(Content::Signed)
+}
+
+struct Ber {
+    input: BufReader<Blob>,
+    offset: u64,
+}
+
+impl Ber {
+    /// The next tag and its length; none for an indefinite length.
+    fn header(&mut self) -> io::Result<(u8, Option<u64>)> {
+        let [tag, first] = bytes(&mut self.input)?;
+        self.offset += 2;
+        let length = match first {
+            0..0x80 => Some(u64::from(first)),
+            0x80 => None,
+            0x81..=0x84 => {
+                let mut length = 0;
+                for _ in 0x80..first {
+                    length = length << 8 | u64::from(u8::from_be_bytes(bytes(&mut self.input)?));
+                    self.offset += 1;
+                }
+                Some(length)
+            }
+            _ => return Err(ErrorKind::InvalidData.into()),
+        };
+        Ok((tag, length))
+    }
+
+    fn enter(&mut self, expected: u8) -> io::Result<Option<u64>> {
+        let (tag, length) = self.header()?;
+        if tag == expected { Ok(length) } else { Err(ErrorKind::InvalidData.into()) }
+    }
+
+    fn skip(&mut self, length: u64) -> io::Result<()> {
+        self.offset += io::copy(&mut self.input.by_ref().take(length), &mut io::sink())?;
+        Ok(())
+    }
+
+    fn skip_value(&mut self, expected: u8) -> io::Result<()> {
+        let (mut header, mut open) = ((expected, self.enter(expected)?), 0_usize);
+        loop {
+            match header {
+                (END_OF_CONTENTS, _) => open = open.saturating_sub(1),
+                (_, Some(length)) => self.skip(length)?,
+                (_, None) => open += 1,
+            }
+            if open == 0 {
+                return Ok(());
+            }
+            header = self.header()?;
+        }
+    }
+}
+
+/// The bytes of an octet string, which may come in segments.
+struct Octets {
+    ber: Ber,
+    /// Where the enclosing value ends, if its length is definite.
+    end: Option<u64>,
+    /// How many values of indefinite length are open.
+    open: usize,
+    /// What is left of the current segment.
+    left: u64,
+}
+
+impl Read for Octets {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.left == 0 {
+            if self.end.map_or(self.open == 0, |end| self.ber.offset >= end) {
+                return Ok(0);
+            }
+            match self.ber.header()? {
+                (OCTET_STRING, Some(length)) => self.left = length,
+                (CONSTRUCTED_OCTET_STRING, length) => self.open += usize::from(length.is_none()),
+                (END_OF_CONTENTS, _) => self.open = self.open.saturating_sub(1),
+                _ => return Err(ErrorKind::InvalidData.into()),
+            }
+        }
+        let read = self.ber.input.by_ref().take(self.left).read(buffer)?;
+        if read == 0 && !buffer.is_empty() {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        self.left -= read as u64;
+        self.ber.offset += read as u64;
+        Ok(read)
+    }
+}
