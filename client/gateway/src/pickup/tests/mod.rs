@@ -1,9 +1,13 @@
 //! The pages as browsers get them, with a real store. The cluster is a key that a test holds, and Postfix a list of mails.
 
 mod accepting;
+mod display;
+mod limits;
 mod pages;
 mod postgresql;
 mod reading;
+mod shown;
+mod wrappers;
 
 use std::collections::HashMap;
 use std::io::{Cursor, Read as _};
@@ -233,12 +237,17 @@ impl World {
     }
 
     /// Has a mail for the recipient wait behind a link. Gives the link.
-    pub(super) async fn deliver(&self, mail: &str) -> Delivery {
+    pub(super) async fn deliver(&self, mail: impl AsRef<[u8]>) -> Delivery {
         self.deliver_with(mail, Span::from_seconds(86_400), fairpost::now()).await
     }
 
     /// The same for a mail that was sealed then and can be accepted for so long.
-    pub(super) async fn deliver_with(&self, mail: &str, lifetime: Span, now: Timestamp) -> Delivery {
+    pub(super) async fn deliver_with(
+        &self,
+        mail: impl AsRef<[u8]>,
+        lifetime: Span,
+        now: Timestamp,
+    ) -> Delivery {
         let options = seal::Options { protocol: Protocol::Cmp1, lifetime, now: Some(now) };
         let (mut sealed, recipient) = (Vec::new(), address(RECIPIENT));
         let made =

@@ -1,0 +1,183 @@
+//! Every part of a mail is shown or listed, in the letters that were written.
+
+use super::World;
+use super::shown::{GIF, PDF, READ, binary, input, multipart, part};
+
+#[tokio::test]
+async fn flowed_lines_are_joined() {
+    let shown = World::new().await.show(input("flowed")).await;
+    shown.assert_text(&[
+        "the outstanding rent",
+        "href=\"https://pay.example.org/invoice/2026-114\"",
+        "by Friday, thank you.\nFrom now on",
+    ]);
+}
+
+#[tokio::test]
+async fn plain_parts_are_kept_apart() {
+    let world = World::new().await;
+    let shown = world.show(input("apple-plain-nonl")).await;
+    shown.assert_text(&["flat 12</div>", "<img src=\"data:image/png;base64,iVBOR", ">500 EUR are kept."]);
+    assert_eq!(shown.names(), ["IMG_1.png"]);
+    let shown = world.show(input("inline-txt")).await;
+    shown.assert_text(&["attached.</div>", ">LIST CONTENT"]);
+    assert_eq!(shown.file("list.txt"), b"LIST CONTENT");
+}
+
+#[tokio::test]
+async fn legacy_charsets_are_decoded_everywhere() {
+    let world = World::new().await;
+    for (charset, text) in [
+        ("big5", "合約六月到期"),
+        ("gb2312", "合同六月到期"),
+        ("iso-2022-jp", "契約は六月に終了します"),
+        ("ks_c_5601-1987", "계약은 유월에 끝납니다"),
+        ("windows-874", "สัญญาสิ้นสุด"),
+    ] {
+        let shown = world.show(input(&format!("charset-{charset}"))).await;
+        shown.assert_text(&[&format!("{text}</h1>"), &format!("{text}</div>")]);
+        assert_eq!(shown.file(&format!("{text}.pdf")), PDF);
+    }
+    let raw =
+        b"From: \xe4\xc1 <a@example.org>\nContent-Type: text/plain; charset=koi8-r; name=\xe4\xc1.txt\n\nx";
+    world.show(raw).await.assert_text(&["Да &lt;a@example.org&gt;", "Да.txt"]);
+}
+
+#[tokio::test]
+async fn undeclared_charsets_are_detected() {
+    let world = World::new().await;
+    for name in ["charset-meta-only", "charset-undeclared"] {
+        world.show(input(name)).await.assert_text(&["Kündigung: 900 €"]);
+    }
+}
+
+#[tokio::test]
+async fn split_header_values_are_whole() {
+    let world = World::new().await;
+    world.show(input("split-word")).await.assert_text(&["Kündigung</h1>"]);
+    let shown = world.show(input("rfc2231")).await;
+    assert_eq!(shown.names(), ["Kündigung März.pdf", "Größe.pdf", "Gebühr.pdf", "Rechnung 12_2026.pdf"]);
+}
+
+#[tokio::test]
+async fn subject_and_plain_text_set_their_direction() {
+    let shown = World::new().await.show(input("rtl-plain")).await;
+    shown.assert_text(&["<h1 dir=\"auto\">הודעה", "<div class=\"plain\" dir=\"auto\">החוזה"]);
+}
+
+#[tokio::test]
+async fn no_picture_is_lost() {
+    let world = World::new().await;
+    for (mail, names, drawn) in [
+        ("cid-background", &["plan.png"][..], 1),
+        ("cid-link", &["scan.png"], 0),
+        ("cid-prefix", &["damage.png", "Attachment 1.png"], 1),
+        ("data-uri", &["Attachment 1.png"], 1),
+    ] {
+        let shown = world.show(input(mail)).await;
+        assert_eq!(shown.names(), names);
+        assert!(shown.files.iter().all(|(_, content)| content.starts_with(b"\x89PNG")));
+        assert_eq!(shown.text().matches("data:image/png;base64,iVBOR").count(), drawn, "{mail}");
+        assert!(shown.omissions().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn escaped_data_urls_are_decoded() {
+    let html = "<img src='DATA:image/gif;base64,R0lG\r\nODlh&#43;&#x2B;%2B/'>\
+        <p style='background:url(&quot;data:image/gif;base64,R0lGODlh+++/&quot;)'>";
+    let shown = World::new().await.show(part("text/html", html)).await;
+    assert_eq!(shown.text().matches("data:image/gif;base64,R0lGODlh+++/").count(), 2, "{}", shown.text());
+}
+
+#[tokio::test]
+async fn pictures_that_are_not_drawn_are_reported() {
+    let html =
+        "<img src=cid:svg><img src='CID:a%2Fb'><img src=https://a.example/a><img src=https://a.example/b>";
+    let mail = multipart(
+        "related",
+        &[
+            part("image/svg+xml\r\nContent-ID: <svg>", "<svg onload=alert(1)/>"),
+            part("text/html", html),
+            binary("application/octet-stream\r\nContent-ID: <a/b>", GIF),
+            binary("image/gif; name=a.gif\r\nContent-Location: https://a.example/a", GIF),
+            part("text/plain", "unused"),
+        ],
+    );
+    let shown = World::new().await.show(mail).await;
+    assert_eq!(shown.names(), ["Attachment 1.svg", "Attachment 4.txt", "Attachment 2.gif", "a.gif"]);
+    assert_eq!(shown.text().matches("src=\"data:image/gif").count(), 2);
+    assert_eq!(shown.omissions(), [READ.remote_pictures, READ.pictures]);
+}
+
+#[tokio::test]
+async fn nameless_files_get_an_extension() {
+    let world = World::new().await;
+    assert_eq!(world.show(input("unnamed-pdf")).await.file("Attachment 1.pdf"), PDF);
+    let types = [
+        "image/jpeg",
+        "application/vnd.openxmlformats-officedocument.wordprocessingml.document",
+        "text/csv",
+        "text/html\r\nContent-Disposition: attachment",
+        "application/x-unknown",
+    ];
+    let mut parts = types.map(|media_type| part(media_type, "x")).to_vec();
+    parts.push(binary("application/octet-stream", PDF));
+    let shown = world.show(multipart("mixed", &parts)).await;
+    let extensions: Vec<&str> = shown.names().iter().map(|name| name.split_once('.').unwrap().1).collect();
+    assert_eq!(extensions, ["jpg", "docx", "csv", "html", "bin", "pdf"]);
+}
+
+#[tokio::test]
+async fn invitations_show_time_and_place() {
+    let world = World::new().await;
+    let shown = world.show(input("calendar")).await;
+    shown.assert_text(&["Flat inspection", "1 March 2027, 09:00 UTC", "Elm Street 4"]);
+    assert!(
+        !shown.page.contains("<iframe") && shown.file("Attachment 1.ics").starts_with(b"BEGIN:VCALENDAR")
+    );
+
+    let calendar = "BEGIN:VCALENDAR\nMETHOD:CANCEL\nBEGIN:VTIMEZONE\nDTSTART:16010101T030000\nEND:VTIMEZONE\n\
+        BEGIN:VEVENT\nDTSTART;TZID=\"(UTC+01:00) Berlin\":20270301T233000\nDURATION:PT1H\nRRULE:FREQ=WEEKLY\n\
+        LOCATION:Elm Str\n eet 4\\, <b>\nBEGIN:VALARM\nSUMMARY:Alarm\nEND:VALARM\nEND:VEVENT\n\
+        BEGIN:VEVENT\nDTSTART;VALUE=DATE:20270401\nDTEND;VALUE=DATE:20270403\nEND:VEVENT\nEND:VCALENDAR";
+    let parts = [part("text/calendar", calendar), part("application/ics; name=invite.ics", calendar)];
+    let shown = world.show(multipart("mixed", &parts)).await;
+    shown.assert_text(&[
+        READ.event_cancelled,
+        "1 March 2027, 23:30 (UTC+01:00) Berlin",
+        "2 March 2027, 00:30",
+        "Elm Street 4, &lt;b&gt;",
+        READ.event_recurring,
+        "1 April 2027",
+        "2 April 2027",
+    ]);
+    assert!(shown.page.matches("class=\"event\"").count() == 2 && !shown.page.contains("Alarm"));
+}
+
+#[tokio::test]
+async fn all_alternatives_keep_their_attachments() {
+    let world = World::new().await;
+    let plain =
+        multipart("mixed", &[part("text/plain", "plain"), binary("application/pdf; name=a.pdf", PDF)]);
+    let html =
+        [part("text/html", "one"), binary("application/pdf; name=b.pdf", PDF), part("text/html", "two")];
+    let shown = world.show(multipart("alternative", &[plain, multipart("mixed", &html)])).await;
+    shown.assert_text(&[">one<", ">two<"]);
+    assert!(!shown.text().contains("plain"));
+    assert_eq!(shown.names(), ["a.pdf", "b.pdf", "Version 3.txt"]);
+
+    let parts = [part("text/plain", "only here"), part("text/html", "<html><body> </body></html>")];
+    world.show(multipart("alternative", &parts)).await.assert_text(&["only here"]);
+    world.show(part("text/html", "<html><head><p>unclosed head")).await.assert_text(&["unclosed head"]);
+}
+
+#[tokio::test]
+async fn unusable_structure_is_reported() {
+    let world = World::new().await;
+    let shown = world.show(part("multipart/mixed; boundary=missing", "The lease ends.")).await;
+    shown.assert_text(&["The lease ends."]);
+    assert_eq!(shown.omissions(), [READ.wrapper]);
+    let shown = world.show(part("application/pdf\r\nContent-Transfer-Encoding: x-unknown", "abc")).await;
+    assert_eq!((shown.omissions(), shown.file("Attachment 1.pdf")), (vec![READ.wrapper], &b"abc"[..]));
+}

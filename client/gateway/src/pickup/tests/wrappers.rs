@@ -1,0 +1,159 @@
+//! Content in wrappers is opened, or the page says that it was not.
+
+use super::World;
+use super::shown::{GIF, PDF, READ, binary, input, multipart, part};
+
+const TNEF: &str = "application/ms-tnef; name=winmail.dat";
+const SMIME: &str = "application/pkcs7-mime; name=smime.p7m";
+
+fn with_length(bytes: &[u8]) -> Vec<u8> {
+    [&u32::try_from(bytes.len()).unwrap().to_le_bytes(), bytes].concat()
+}
+
+/// A TNEF stream of attributes, by their ids.
+fn tnef(attributes: &[(u32, Vec<u8>)]) -> Vec<u8> {
+    let attributes = attributes.iter().flat_map(|(id, value)| {
+        let checksum = value.iter().fold(0_u16, |sum, byte| sum.wrapping_add(u16::from(*byte)));
+        [&[1][..], &id.to_le_bytes(), &with_length(value), &checksum.to_le_bytes()].concat()
+    });
+    b"\x78\x9f\x3e\x22\x01\x00".iter().copied().chain(attributes).collect()
+}
+
+/// A list of MAPI properties of variable length, by their tags, after a named one of fixed length.
+fn properties(properties: &[(u32, &[u8])]) -> Vec<u8> {
+    let mut list = u32::try_from(properties.len() + 1).unwrap().to_le_bytes().to_vec();
+    list.extend([&b"\x03\0\x01\x80"[..], &[7; 16], b"\x01\0\0\0", &with_length(b"n\0"), &[0; 6]].concat());
+    for (tag, value) in properties {
+        list.extend([&tag.to_le_bytes()[..], b"\x01\0\0\0", &with_length(value)].concat());
+        list.resize(list.len().next_multiple_of(4), 0);
+    }
+    list
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect()
+}
+
+/// CMS of this PKCS #7 type as streaming clients write it: with indefinite lengths, and the content in segments.
+pub(super) fn cms(kind: u8, content: &[u8]) -> Vec<u8> {
+    let oid = |kind| [&b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07"[..], &[kind]].concat();
+    let mut ber =
+        [b"\x30\x80", &oid(kind)[..], b"\xa0\x80\x30\x80\x02\x01\x01\x31\x80\x30\x00\0\0\x30\x80"].concat();
+    ber.extend([&oid(1)[..], b"\xa0\x80\x24\x80"].concat());
+    for segment in content.chunks(100) {
+        ber.extend([&[4, u8::try_from(segment.len()).unwrap()], segment].concat());
+    }
+    ber.extend(b"\0\0\0\0\0\0\x31\x00\0\0\0\0\0\0");
+    ber
+}
+
+#[tokio::test]
+async fn wrapped_inputs_are_opened() {
+    let world = World::new().await;
+    for (mail, text, names) in [
+        ("smime-opaque", "SIGNED TEXT: the lease ends.", &["notice.pdf", "smime.p7m"][..]),
+        ("tnef", "The notice is attached.", &["notice.pdf", "winmail.dat"]),
+        ("uuencode", "Invoice below.", &["invoice.pdf"]),
+        ("x-uuencode", "Invoice.", &["invoice.pdf"]),
+    ] {
+        let shown = world.show(input(mail)).await;
+        assert_eq!(shown.text().matches(text).count(), 1, "{mail}");
+        assert_eq!((shown.names(), shown.file(names[0])), (names.to_vec(), PDF));
+        assert!(shown.omissions().is_empty() && !shown.text().contains("begin 644"), "{mail}");
+    }
+}
+
+#[tokio::test]
+async fn text_that_only_resembles_uuencode_stays() {
+    let text = "begin 100 days from now\nand pay by the\nend\nbegin 644 a.txt\n#86)C\n`\nend\nBye";
+    let shown = World::new().await.show(part("text/plain", text)).await;
+    shown.assert_text(&["begin 100 days from now\nand pay by the\nend\nBye"]);
+    assert_eq!(shown.files, [("a.txt".to_owned(), b"abc".to_vec())]);
+}
+
+#[tokio::test]
+async fn tnef_has_html_pictures_and_long_names() {
+    let container = tnef(&[
+        (0x6_9003, properties(&[(0x1013_0102, b"<s>800</s> 900 \x80<img src=cid:logo>")])),
+        (0x6_9002, vec![0; 14]),
+        (0x1_8010, b"KNDIGU~1.PDF\0".to_vec()),
+        (0x6_800f, PDF.to_vec()),
+        (0x6_9005, properties(&[(0x3707_001f, &utf16("Kündigung März.pdf"))])),
+        (0x6_9002, vec![0; 14]),
+        (0x6_9005, properties(&[(0x3712_001e, b"logo\0"), (0x3701_0102, GIF)])),
+    ]);
+    let shown = World::new().await.show(binary(TNEF, &container)).await;
+    shown.assert_text(&["<s>800</s> 900 €<img src=\"data:image/gif"]);
+    assert_eq!(shown.file("Kündigung März.pdf"), PDF);
+    assert!(shown.omissions().is_empty());
+}
+
+#[tokio::test]
+async fn an_rtf_body_is_shown_and_listed() {
+    let rtf = br"{\rtf1\ansi The rent is {\strike 800} 900.}";
+    let stored = with_length(&[&with_length(rtf)[..4], b"MELA\0\0\0\0", rtf].concat());
+    let container = tnef(&[(0x6_9003, properties(&[(0x1009_0102, &stored)]))]);
+    let shown = World::new().await.show(binary(TNEF, &container)).await;
+    shown.assert_text(&["The rent is <s>800</s> 900."]);
+    assert_eq!((shown.omissions(), shown.file("Version 1.rtf")), (vec![READ.styles], &rtf[..]));
+}
+
+#[tokio::test]
+async fn streamed_smime_and_signed_files_are_opened() {
+    let world = World::new().await;
+    let inner =
+        multipart("mixed", &[part("text/html", "<b>signed</b>"), binary("application/pdf; name=a.pdf", PDF)]);
+    let shown = world.show(binary(SMIME, &cms(2, inner.as_bytes()))).await;
+    shown.assert_text(&["<b>signed</b>"]);
+    assert_eq!(shown.file("a.pdf"), PDF);
+    let shown = world.show(binary("application/octet-stream; name=lease.pdf.p7m", &cms(2, PDF))).await;
+    assert_eq!((shown.names(), shown.file("lease.pdf")), (vec!["lease.pdf.p7m", "lease.pdf"], PDF));
+}
+
+#[tokio::test]
+async fn encrypted_content_is_reported() {
+    let world = World::new().await;
+    let armor = "-----BEGIN PGP MESSAGE-----\r\n\r\nhQEM\r\n-----END PGP MESSAGE-----";
+    let pgp = [part("application/pgp-encrypted", "Version: 1"), part("application/octet-stream", armor)];
+    for (mail, files) in
+        [(binary(SMIME, &cms(3, b"x")), 1), (multipart("encrypted", &pgp), 2), (part("text/plain", armor), 0)]
+    {
+        let shown = world.show(mail).await;
+        assert_eq!((shown.omissions(), shown.files.len()), (vec![READ.encrypted], files));
+        assert!(!shown.page.contains(READ.empty));
+    }
+}
+
+#[tokio::test]
+async fn damaged_wrappers_are_reported_and_listed() {
+    let world = World::new().await;
+    let container = tnef(&[(0x6_9002, vec![0; 14]), (0x6_800f, PDF.to_vec())]);
+    let endless = tnef(&[(0x6_9003, b"\xff\xff\xff\xff\x03\x10\x01\0\xff\xff\xff\xff".to_vec())]);
+    let signed = cms(2, b"\r\nThe lease ends.");
+    for (content_type, content) in [
+        (TNEF, &container[..container.len() - 5]),
+        (TNEF, &endless),
+        (TNEF, b"other"),
+        (SMIME, &signed[..signed.len() - 20]),
+        (SMIME, b"\x30\x84\xff\xff\xff\xff\x06\x84\xff\xff\xff\xff"),
+    ] {
+        let shown = world.show(binary(content_type, content)).await;
+        assert_eq!((shown.omissions(), shown.files[0].1.as_slice()), (vec![READ.wrapper], content));
+    }
+}
+
+#[tokio::test]
+async fn forwarded_messages_are_shown_and_listed() {
+    let inner =
+        multipart("mixed", &[part("text/plain", "inner text"), binary("application/pdf; name=a.pdf", PDF)]);
+    let inner = format!("From: carla@example.org\r\nSubject: Rent 1/2\r\n{inner}");
+    let parts = [
+        part("text/plain", "See below."),
+        binary("message/rfc822", inner.as_bytes()),
+        part("message/rfc822\r\nContent-Disposition: attachment", "\r\nnot shown"),
+    ];
+    let shown = World::new().await.show(multipart("mixed", &parts)).await;
+    shown.assert_text(&["See below.", READ.forwarded, "Rent 1/2", "carla@example.org", "inner text"]);
+    assert_eq!(shown.names(), ["Rent 1_2.eml", "a.pdf", "Forwarded mail.eml"]);
+    assert!(shown.file("Rent 1_2.eml") == inner.as_bytes() && !shown.text().contains("not shown"));
+}
