@@ -3,15 +3,17 @@
 use std::io::{self, BufReader, ErrorKind, Read as _};
 
 use super::blob::{Blob, bytes, is_malformed};
-use crate::mime::charset;
+use crate::mime::{charset, find};
 
 pub(super) const SIGNATURE: &[u8] = b"\x78\x9f\x3e\x22";
 /// More attachments than this leave the container incomplete.
 const MAX_FILES: usize = 1000;
 /// Longer names are truncated.
 const MAX_STRING: u64 = 1024;
+const ITEM_CLASSES: [&str; 4] = ["Schedule", "Appointment", "Task", "Contact"];
 
 // Attributes (§2.1.3.3), without their type.
+const MESSAGE_CLASS: u16 = 0x8008;
 const BODY: u16 = 0x800c;
 const ATTACH_DATA: u16 = 0x800f;
 const ATTACH_TITLE: u16 = 0x8010;
@@ -45,6 +47,8 @@ pub(super) struct Message {
     pub(super) files: Vec<File>,
     /// False if the container is damaged, in which case this is what came before the damage.
     pub(super) is_complete: bool,
+    /// Whether it is a meeting request, a task or a contact, whose details are in properties that are not read.
+    pub(super) is_item: bool,
     charset: Option<String>,
     html_charset: Option<String>,
 }
@@ -89,6 +93,10 @@ impl Message {
             let _checksum = input.bytes::<2>()?;
             match (u16::from_le_bytes([low, high]), self.files.last_mut()) {
                 (CODE_PAGE, _) => self.charset = Some(charset::code_page(Input::new(&value).number()?)),
+                (MESSAGE_CLASS, _) => {
+                    let class = value.head(MAX_STRING)?;
+                    self.is_item = ITEM_CLASSES.iter().any(|item| find(&class, item.as_bytes()).is_some());
+                }
                 (BODY, _) => self.plain = Some(Text { content: value, charset: self.charset.clone() }),
                 (ATTACH_START, _) => self.files.push(File::default()),
                 (ATTACH_TITLE, Some(file)) if file.name.is_none() => {

@@ -125,14 +125,16 @@ async fn encrypted_content_is_reported() {
 }
 
 #[tokio::test]
-async fn damaged_wrappers_are_reported_and_listed() {
+async fn unopened_wrappers_are_reported_and_listed() {
     let world = World::new().await;
     let container = tnef(&[(0x6_9002, vec![0; 14]), (0x6_800f, PDF.to_vec())]);
     let endless = tnef(&[(0x6_9003, b"\xff\xff\xff\xff\x03\x10\x01\0\xff\xff\xff\xff".to_vec())]);
+    let meeting = tnef(&[(0x7_8008, b"IPM.Microsoft Schedule.MtgReq\0".to_vec())]);
     let signed = cms(2, b"\r\nThe lease ends.");
     for (content_type, content) in [
         (TNEF, &container[..container.len() - 5]),
         (TNEF, &endless),
+        (TNEF, &meeting),
         (TNEF, b"other"),
         (SMIME, &signed[..signed.len() - 20]),
         (SMIME, b"\x30\x84\xff\xff\xff\xff\x06\x84\xff\xff\xff\xff"),

@@ -97,7 +97,7 @@ impl Walk<'_> {
             }
             self.file(file, None, inner)?;
         }
-        if !message.is_complete {
+        if !message.is_complete || message.is_item {
             return self.list_unopened(part, Omission::Wrapper, context);
         }
         self.list(Part { role: if is_empty { Role::Attached } else { Role::Source }, ..part }, context)
