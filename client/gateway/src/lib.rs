@@ -45,6 +45,7 @@ pub mod i18n;
 mod internet;
 pub mod lmtp;
 pub mod metrics;
+mod mime;
 pub mod model;
 pub mod monitor;
 pub mod pickup;

@@ -76,7 +76,7 @@ pub(super) fn examine(config: &Config, original: Original<Content>) -> Result<Ex
     let configured = || Language::from_code(&config.language).unwrap_or_default();
     Ok(Examined {
         language: language.or(said).unwrap_or_else(configured),
-        subject: one_line(parsed.subject().unwrap_or_default()),
+        subject: one_line(&crate::mime::subject(&bytes)),
         sender,
         recipient,
         draft,

@@ -323,6 +323,19 @@ async fn a_subject_alone_is_a_mail() {
 }
 
 #[tokio::test]
+async fn subjects_for_notifications_are_decoded_whole() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+    for (encoded, subject) in
+        [("=?utf-8?q?K=C3?= =?utf-8?q?=BCndigung?=", "Kündigung"), ("=?gb2312?B?zajWqg==?=", "通知")]
+    {
+        let mail = format!("From: {ANNA}\r\nSubject: {encoded}\r\n\r\nText\r\n");
+        assert_eq!(postfix.certify(&gateway, "ben@example.net", &mail).await.subject, subject);
+    }
+}
+
+#[tokio::test]
 async fn typos_and_capitals_get_no_identity() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;

@@ -1,7 +1,7 @@
 //! Decodes a part's transfer encoding (RFC 2045 §6) as it is read.
 //!
-//! Mails are written by programs with faults. What is no base64 in a part of base64 is passed over, and a line that is no quoted-printable
-//! comes as it is.
+//! Decoding is lenient: characters outside the base64 alphabet are skipped, and a line that is not valid
+//! quoted-printable is kept as it is.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -18,15 +18,18 @@ pub(crate) enum Encoding {
     Plain,
     Base64,
     QuotedPrintable,
+    Uuencode,
 }
 
 impl Encoding {
-    /// That of a `Content-Transfer-Encoding` header.
-    pub(crate) fn of(header: &str) -> Self {
-        match header.trim().to_ascii_lowercase().as_str() {
-            "base64" => Self::Base64,
-            "quoted-printable" => Self::QuotedPrintable,
-            _ => Self::Plain,
+    /// The encoding with this lower-case name. None if it is unknown.
+    pub(super) fn of(name: &str) -> Option<Self> {
+        match name {
+            "" | "7bit" | "8bit" | "7-bit" | "8-bit" | "binary" => Some(Self::Plain),
+            "base64" => Some(Self::Base64),
+            "quoted-printable" => Some(Self::QuotedPrintable),
+            "x-uuencode" | "uuencode" | "x-uue" | "uue" => Some(Self::Uuencode),
+            _ => None,
         }
     }
 }
@@ -67,12 +70,16 @@ impl<R: Read> Decoded<R> {
                 let piece = std::mem::replace(&mut self.carried, rest);
                 base64_decode(&piece).unwrap_or_default()
             }
-            Encoding::QuotedPrintable => {
+            Encoding::QuotedPrintable | Encoding::Uuencode => {
                 if !is_end {
                     self.input.by_ref().take(PIECE).read_until(b'\n', &mut self.carried)?;
                 }
                 let piece = std::mem::take(&mut self.carried);
-                quoted_printable_decode(&piece).unwrap_or_else(|| line_by_line(&piece))
+                if self.encoding == Encoding::Uuencode {
+                    uudecode(&piece)
+                } else {
+                    quoted_printable_decode(&piece).unwrap_or_else(|| line_by_line(&piece))
+                }
             }
         };
         Ok(true)
@@ -96,6 +103,22 @@ impl<R: Read> Read for Decoded<R> {
 fn line_by_line(piece: &[u8]) -> Vec<u8> {
     let lines = piece.split_inclusive(|byte| *byte == b'\n');
     lines.flat_map(|line| quoted_printable_decode(line).unwrap_or_else(|| line.to_owned())).collect()
+}
+
+/// Decodes whole lines. `begin` and `end` lines are skipped because their first letter is not a valid length.
+fn uudecode(piece: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(piece.len());
+    for line in piece.split(|byte| *byte == b'\n') {
+        let [length @ b'!'..=b'_', digits @ ..] = line.trim_ascii_end() else { continue };
+        let length = usize::from(length - b' ');
+        // Trailing spaces, which stand for zeros, may have been stripped.
+        let digit = |index: usize| digits.get(index).map_or(0, |digit| digit.wrapping_sub(b' ') & 63);
+        bytes.extend((0..length).map(|index| {
+            let (at, shift) = (index / 3 * 4 + index % 3, index % 3 * 2);
+            digit(at) << (2 + shift) | digit(at + 1) >> (4 - shift)
+        }));
+    }
+    bytes
 }
 
 #[cfg(test)]
@@ -131,6 +154,14 @@ mod tests {
 
     #[test]
     fn other_encodings_leave_the_bytes() {
-        assert_eq!(decoded(b"\xff\x00=41", Encoding::of("8bit")), b"\xff\x00=41");
+        assert_eq!(decoded(b"\xff\x00=41", Encoding::of("8bit").unwrap()), b"\xff\x00=41");
+    }
+
+    #[test]
+    fn long_uuencode_comes_out_whole() {
+        let text = format!("begin 644 a\r\n{}#80\r\n`\r\nend\r\n", "&86)C9&5F\r\n".repeat(20_000));
+        assert!(
+            decoded(text.as_bytes(), Encoding::Uuencode) == ("abcdef".repeat(20_000) + "a\0\0").as_bytes()
+        );
     }
 }
