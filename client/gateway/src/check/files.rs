@@ -40,7 +40,7 @@ fn recovery(config: &Config) -> Finding {
         let advice = "make a key on a machine of its own (`age-keygen`), keep it in a safe, and name its `age1…` in `recovery`";
         return check.is(
             Level::Warning,
-            "whoever loses the gateway's key loses all customers' identities",
+            "whoever loses the gateway's key loses all stored mails and customers' identities",
             advice,
         );
     }

@@ -118,6 +118,10 @@ fn english(facts: &Facts<'_>) -> Vec<String> {
             "The attached certificate.pdf proves it to anybody. Keep it. Your mail is inside: whoever has the file can read the mail."
                 .to_owned(),
         ),
+        (Certificate::Whole, Stage::Expired | Stage::Undeliverable) => Some(
+            "The attached certificate.pdf proves to anybody that the mail was not accepted. It does not prove why."
+                .to_owned(),
+        ),
         (Certificate::Whole, _) => Some("The attached certificate.pdf proves it to anybody.".to_owned()),
         (Certificate::WithoutMail, _) => Some(format!(
             "The attached certificate.pdf proves it to anybody. Your mail is not inside, since the file would be too large for a mail. \
@@ -164,6 +168,10 @@ fn german(facts: &Facts<'_>) -> Vec<String> {
             "Der Anhang certificate.pdf beweist es jedem. Bewahren Sie ihn auf. Ihre E-Mail steckt darin: Wer die Datei hat, kann sie lesen."
                 .to_owned(),
         ),
+        (Certificate::Whole, Stage::Expired | Stage::Undeliverable) => Some(
+            "Der Anhang certificate.pdf beweist jedem, dass die E-Mail nicht angenommen wurde. Den Grund beweist er nicht."
+                .to_owned(),
+        ),
         (Certificate::Whole, _) => Some("Der Anhang certificate.pdf beweist es jedem.".to_owned()),
         (Certificate::WithoutMail, _) => Some(format!(
             "Der Anhang certificate.pdf beweist es jedem. Ihre E-Mail steckt nicht darin: Die Datei wäre zu groß für eine E-Mail. Den \
@@ -208,6 +216,10 @@ fn italian(facts: &Facts<'_>) -> Vec<String> {
         (Certificate::None, _) => None,
         (Certificate::Whole, Stage::Accepted) => Some(
             "L'allegato certificate.pdf lo prova a chiunque. Lo conservi. Contiene la Sua e-mail: chi ha il file può leggerla.".to_owned(),
+        ),
+        (Certificate::Whole, Stage::Expired | Stage::Undeliverable) => Some(
+            "L'allegato certificate.pdf prova a chiunque che l'e-mail non è stata accettata. Non ne prova il motivo."
+                .to_owned(),
         ),
         (Certificate::Whole, _) => Some("L'allegato certificate.pdf lo prova a chiunque.".to_owned()),
         (Certificate::WithoutMail, _) => Some(format!(
