@@ -222,9 +222,10 @@ async fn a_byzantine_source_cannot_spoil_history() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_catch_up_resumes_after_a_crash() {
     const EXCHANGES: usize = 2000;
+    const BLOCK: usize = 16;
     let mut cluster =
         Cluster::make(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
-    let filling = Filling { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
+    let filling = Filling { exchanges: EXCHANGES, block: BLOCK, people: 10, threads: 2 };
     fill_with_tokens(&cluster.path(), filling).await.unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {
@@ -246,12 +247,12 @@ async fn a_catch_up_resumes_after_a_crash() {
     let stored =
         eventually("a first batch", async || proofs(&cluster).await.filter(|proofs| *proofs > 0)).await;
     assert!(stored.unwrap() < EXCHANGES);
-    assert_eq!(requested.recv().await, Some(0));
 
     cluster.kill(0).unwrap();
     cluster.launch(0).unwrap();
-    let resumed = eventually("a second request", async || requested.try_recv().ok()).await.unwrap();
-    assert!(resumed > 0, "it began again");
+    // The other members ask too, for what lies behind the whole log.
+    let is_within = |after: &u64| (1..(EXCHANGES / BLOCK) as u64).contains(after);
+    eventually("a request for the rest", async || requested.try_recv().ok().filter(is_within)).await.unwrap();
     eventually("the whole epoch", async || proofs(&cluster).await.filter(|proofs| *proofs == EXCHANGES))
         .await
         .unwrap();
