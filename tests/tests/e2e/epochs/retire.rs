@@ -73,7 +73,10 @@ async fn one_process_and_port_serve_every_epoch() {
     refresh(&mut cluster).await;
     assert_eq!(resources(&cluster, 0), (after_one.0, String::new()));
     assert_eq!(cluster.trust.view().members(), first.view().members());
-    assert!(cluster.metrics(0).await.unwrap().contains("\nfairpost_history_epochs_missing 0"));
+    // The gauge is sampled periodically.
+    let is_whole =
+        async || cluster.metrics(0).await.ok()?.contains("\nfairpost_history_epochs_missing 0").then_some(());
+    eventually("the metric of a whole history", is_whole).await.unwrap();
     assert_eq!(cluster.status(0).await.unwrap().epoch, 2);
     assert!(!cluster.log(0).contains("still in use"), "{}", cluster.log(0));
     assert!(
