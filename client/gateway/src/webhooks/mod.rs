@@ -3,13 +3,13 @@
 //! # Specification
 //!
 //! An event goes to each endpoint by itself: what one has taken it does not get again because another is dead. The task
-//! [`Call`](crate::model::Task::Call) of an event stays until each endpoint has it, or was given up ([`PAUSES`]).
+//! [`Call`](crate::model::Task::Call) of an event stays until each endpoint has it, or was given up (`PAUSES`).
 //!
 //! # Guarantees
 //!
 //! - Each endpoint gets each event at least once, and a repeat has the same id (`an_endpoint_that_fails_gets_it_again`).
-//! - A slow endpoint delays no other, and no other task: whoever does the task waits for [`MOMENT`] at most, and of one endpoint's calls no more than
-//!   [`ABREAST`] are under way (`a_slow_endpoint_delays_no_other`).
+//! - A slow endpoint delays no other, and no other task: whoever does the task waits for `MOMENT` at most, and of one endpoint's calls no more than
+//!   `ABREAST` are under way (`a_slow_endpoint_delays_no_other`).
 
 mod guard;
 pub(crate) mod signature;
