@@ -298,7 +298,8 @@ async fn would_elect<T: Transport>(handle: &Handle, network: &Network<T>, reques
 /// Has all others show their clocks, in a question that is no call: it names the term that is.
 async fn ask_clocks<T: Transport>(handle: &Handle, network: &Network<T>, now: Vote) {
     let vote = Vote::new(now.leader_id.term, handle.id());
-    let request = Elect { vote, last_log_id: handle.last_log_id() };
+    // With the last entry it would be refused if the leader has a higher id: that entry is later than this vote.
+    let request = Elect { vote, last_log_id: None };
     let asked = handle.inner().grants.others(handle.id()).into_iter().map(|(id, member)| {
         let connection = network.connection(id, &member);
         let request = &request;

@@ -23,7 +23,8 @@ fn settings() -> Settings {
 /// Gives whether the leader kept its place.
 async fn a_wrong_follower(world: &World, ahead: i64) -> anyhow::Result<bool> {
     let leader = world.other_leader(usize::MAX).await?;
-    let node = (leader + 1) % 4;
+    // If possible one with a lower id than the leader: its votes rank lower in the same term.
+    let node = usize::from(leader == 0);
     world.clocks[node].set(ahead)?;
     // It names itself, and no healthy member.
     let why = async || {
@@ -31,6 +32,8 @@ async fn a_wrong_follower(world: &World, ahead: i64) -> anyhow::Result<bool> {
         why.starts_with("this node's clock is wrong").then_some(why)
     };
     println!("{ahead:+} ms: not ready because {}", eventually("its alarm", why).await?);
+    let log = world.cluster.log(leader);
+    ensure!(!log.contains("from a leader of"), "its question for the clocks was refused: {log}");
     let client = world.cluster.client(leader)?;
     let longest = exchanges(world, &client, 10).await?;
     let kept = world.other_leader(usize::MAX).await? == leader;
