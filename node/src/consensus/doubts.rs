@@ -67,6 +67,11 @@ impl Doubts {
         checked.map_err(|doubt| refused(leader, term, doubt))
     }
 
+    /// Whether the leader of this term would be refused.
+    pub(super) fn is_opposed(&self, leader: u64, term: u64) -> bool {
+        self.0.known.lock().is_opposed(leader, term, Instant::now())
+    }
+
     /// This member leads and its messages are taken.
     pub(super) fn led(&self, leader: u64) {
         self.0.candidates.lock().led(leader);
@@ -199,7 +204,7 @@ impl Handle {
     /// another leader would begin anew. Nobody can silence all so: `f + 1` honest ones of the quorum have what the snapshot has.
     pub fn suspect(&self, leader: u64, term: u64) {
         if !self.accepts() {
-            self.accuse(leader, term, &"it brings nothing about");
+            self.accuse(leader, term, &"it makes no progress");
         }
     }
 

@@ -17,6 +17,9 @@
 //!   ([`clocks`](super::clocks)).
 //! - A member of an earlier version does not know the question, and counts as one that would: then its answer to the call decides.
 //!
+//! On slow hosts these times [back off](super::backoff), unless more than `f` members oppose the leader. A member that
+//! was paused when its timeout ended waits once more: the leader's messages may be in its socket.
+//!
 //! A leader whose Raft waits for its disk sends no heartbeat. For as long as an election may take, it is heard all the same.
 //!
 //! # Guarantees
@@ -35,6 +38,7 @@ use rand::Rng as _;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info};
 
+use super::backoff::MAX_FACTOR;
 use super::guard;
 use super::handle::{Handle, Refusal};
 use super::message::{self, Elect, Elected, Front};
@@ -119,7 +123,8 @@ impl Handle {
             Ok(_) => true,
         };
         let followed = self.followed_since().await?;
-        let (lease, heartbeat) = (self.options().lease(), self.options().heartbeat);
+        let (lease, heartbeat) =
+            (self.options().lease() * self.backoff(followed.vote), self.options().heartbeat);
         let would = admitted
             && !self.leads_firmly()
             && !followed.is_fresh(lease, heartbeat)
@@ -158,11 +163,19 @@ impl Handle {
 
     /// This node is due to call an election, and nobody would vote for it: if its leader is silent, it knows none.
     fn miss_leader(&self) {
-        let spoke = *self.inner().spoke.lock();
+        let spoke = self.inner().backoff.lock().last_heard();
         if spoke.is_none_or(|spoke| spoke.elapsed() > self.options().lease()) {
             let followed = self.followed();
             self.inner().unheard.send_if_modified(|unheard| std::mem::replace(unheard, followed) != followed);
         }
+    }
+
+    /// By how much the election timeouts are multiplied while this node has this vote.
+    pub(super) fn backoff(&self, vote: Vote) -> u32 {
+        if vote.committed && self.inner().doubts.is_opposed(vote.leader_id.node_id, vote.leader_id.term) {
+            return 1;
+        }
+        self.inner().backoff.lock().factor(std::time::Instant::now())
     }
 
     pub(super) async fn followed_since(&self) -> Result<Followed, Refusal> {
@@ -205,7 +218,11 @@ async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
     let mut tail = Tail::default();
     // When this node asked last, and how often in vain.
     let (mut asked, mut vain) = (Instant::now(), 0_u32);
+    let mut has_called = false;
     while let Some(before) = silence(&handle, &network, asked, vain).await {
+        if std::mem::take(&mut has_called) && !before.vote.committed {
+            handle.inner().backoff.lock().double(std::time::Instant::now());
+        }
         if before.heard > Some(asked) {
             vain = 0;
         }
@@ -218,7 +235,7 @@ async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
         }
         let vote = Vote::new(before.vote.leader_id.term.saturating_add(1), handle.id());
         let request = Elect { vote, last_log_id: handle.last_log_id() };
-        let Some(told) = would_elect(&handle, &network, &request).await else {
+        let Some(told) = would_elect(&handle, &network, &request, vain).await else {
             vain = vain.saturating_add(1);
             handle.miss_leader();
             metrics::would_not_elect();
@@ -230,6 +247,7 @@ async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
         if handle.followed_since().await.is_ok_and(|now| now == before) {
             let behind = told.saturating_sub(before.vote.leader_id.term).min(MOST_BEHIND);
             info!(term = vote.leader_id.term + behind, "no leader is heard: this node calls an election");
+            has_called = true;
             // Raft goes on by one term at a time.
             for _ in 0..=behind {
                 if handle.raft().trigger().elect().await.is_err() {
@@ -253,30 +271,46 @@ async fn silence<T: Transport>(
     let drawn = rand::thread_rng().gen_range(options.election_min..=options.election_max);
     let drawn = if alone { options.heartbeat } else { drawn };
     let again = (options.heartbeat * (1 << vain.min(8))).min(options.election_max).min(clocks::FRESH / 2);
+    let (mut wake, mut after_pause) = (None, None);
     loop {
         let followed = handle.followed_since().await.ok()?;
         let leads = followed.vote.committed && followed.vote.leader_id.node_id == handle.id();
         if leads {
             keep_heard(handle, network, followed.vote).await;
+            wake = None;
             continue;
         }
+        let now = Instant::now();
         // Who has asked in vain need not wait for as long again, unless it has heard of somebody since.
         let heard = followed.heard.filter(|heard| vain == 0 || *heard > asked);
-        let due = heard.map_or(asked + again, |heard| heard + drawn);
-        if due <= Instant::now() {
+        let due = heard.map_or(asked + again, |heard| heard + drawn * handle.backoff(followed.vote));
+        // Once for each silence: a node whose timers are always late must still call an election.
+        after_pause = after_pause.filter(|(silence, _)| Some(*silence) == heard);
+        if due <= now && after_pause.is_none() && wake.is_some_and(|wake| now > wake + options.heartbeat) {
+            after_pause = heard.map(|heard| (heard, now + drawn));
+        }
+        let due = after_pause.map_or(due, |(_, later)| due.max(later));
+        if due <= now {
             return Some(followed);
         }
+        // The backoff ends early if the leader comes to be opposed.
+        let mut next = due.min(now + drawn);
         if handle.inner().clocks.doubts(followed.vote.leader_id.node_id) {
             ask_clocks(handle, network, followed.vote).await;
-            sleep_until(due.min(Instant::now() + clocks::FRESH / 2)).await;
-        } else {
-            sleep_until(due).await;
+            next = next.min(Instant::now() + clocks::FRESH / 2);
         }
+        wake = Some(next.max(Instant::now()));
+        sleep_until(next).await;
     }
 }
 
-/// The highest term of those who would vote so, if they are a majority.
-async fn would_elect<T: Transport>(handle: &Handle, network: &Network<T>, request: &Elect) -> Option<u64> {
+/// The highest term of those who would vote so, if they are a majority. They get more time after each `vain` try.
+async fn would_elect<T: Transport>(
+    handle: &Handle,
+    network: &Network<T>,
+    request: &Elect,
+    vain: u32,
+) -> Option<u64> {
     let grants = &handle.inner().grants;
     let asked = grants.others(handle.id()).into_iter().map(|(id, member)| {
         let connection = network.connection(id, &member);
@@ -292,7 +326,11 @@ async fn would_elect<T: Transport>(handle: &Handle, network: &Network<T>, reques
         }
         Some(latest)
     };
-    timeout(handle.options().lease(), counted).await.ok().flatten()
+    let factor = handle.backoff(request.vote).max(vain.saturating_add(1).min(MAX_FACTOR));
+    timeout((handle.options().lease() * factor).min(clocks::FRESH / 2).max(handle.options().lease()), counted)
+        .await
+        .ok()
+        .flatten()
 }
 
 /// Has all others show their clocks, in a question that is no call: it names the term that is.

@@ -13,6 +13,7 @@ use super::equivocation::{self, Told};
 use super::guard;
 use super::handle::{Handle, Refusal, in_turn};
 use super::message::{self, Append, Appended, Front};
+use super::types::Vote;
 
 /// How many entries wait to be looked at.
 const SHOWN: usize = 16;
@@ -29,7 +30,7 @@ impl Handle {
         guard::check_append(from, &request).map_err(|broken| self.broken(&request.vote, broken, None))?;
         self.inner().grants.check(&request.vote, &front.shown)?;
         self.inner().doubts.check_leader(from, request.vote.leader_id.term)?;
-        self.hear_leader();
+        self.hear_leader(request.vote);
         for entry in &request.entries {
             if let EntryPayload::Membership(found) = &entry.payload {
                 let checked = self.inner().grants.check_members(found);
@@ -57,8 +58,8 @@ impl Handle {
     }
 
     /// A leader has spoken: it is heard, though what it says may be refused.
-    fn hear_leader(&self) {
-        *self.inner().spoke.lock() = Some(Instant::now());
+    fn hear_leader(&self, leader: Vote) {
+        self.inner().backoff.lock().hear(leader, Instant::now());
         self.inner().unheard.send_if_modified(|unheard| unheard.take().is_some());
     }
 

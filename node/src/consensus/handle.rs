@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use tracing::error;
 
 use super::backlog::Backlog;
+use super::backoff::Backoff;
 use super::clocks::{Clocks, Unfit};
 use super::codec::{self, Encode};
 use super::doubts::Doubts;
@@ -119,8 +120,7 @@ pub(super) struct Inner {
     pub(super) shown: OnceLock<mpsc::Sender<Bytes>>,
     pub(super) doubts: Doubts,
     pub(super) failures: Failures,
-    /// When the leader spoke last, whatever became of that.
-    pub(super) spoke: Mutex<Option<Instant>>,
+    pub(super) backoff: Mutex<Backoff>,
     /// The leader, and its term, that this node follows and hears no more, if so.
     pub(super) unheard: watch::Sender<Option<(u64, u64)>>,
     /// Whether this node gives no sign of life as leader.
@@ -263,7 +263,7 @@ impl Handle {
     }
 
     /// Whether so many members' clocks differ from this node's that this one is wrong.
-    pub(super) fn is_clock_wrong(&self) -> bool {
+    pub fn is_clock_wrong(&self) -> bool {
         self.0.clocks.contradicted().is_some()
     }
 

@@ -81,6 +81,9 @@ impl Handle {
         gauge!("fairpost_log_last_index").set(status.last_log_index as f64);
         gauge!("fairpost_log_applied_index").set(status.applied_index as f64);
         gauge!("fairpost_clock_wrong").set(if self.is_clock_wrong() { 1.0 } else { 0.0 });
+        let factor = self.inner().backoff.lock().factor(std::time::Instant::now());
+        gauge!("fairpost_election_timeout_seconds").set(self.options().election_max * factor);
+        gauge!("fairpost_progress_timeout_seconds").set(self.patience());
         for (member, name) in others {
             let ahead = self.inner().clocks.ahead(member).map_or(f64::NAN, |ahead| ahead as f64 / 1000.0);
             gauge!("fairpost_clock_offset_seconds", "member" => name.to_owned()).set(ahead);
@@ -93,6 +96,16 @@ pub fn describe() {
     describe_gauge!("fairpost_log_purged_index", "Index of the last entry that was purged from Raft's log.");
     describe_gauge!("fairpost_log_last_index", "Index of the last entry in Raft's log.");
     describe_gauge!("fairpost_log_applied_index", "Index of the last entry that was applied.");
+    describe_gauge!(
+        "fairpost_election_timeout_seconds",
+        Unit::Seconds,
+        "The longest silence of a leader before this node calls an election, with backoff."
+    );
+    describe_gauge!(
+        "fairpost_progress_timeout_seconds",
+        Unit::Seconds,
+        "How long the oldest pending command may take before this node suspects the leader, with backoff."
+    );
     describe_gauge!("fairpost_term", "Raft's term.");
     describe_gauge!("fairpost_leading", "1 if this node leads.");
     describe_counter!(

@@ -27,6 +27,7 @@
 //!   [`guard`]).
 
 mod backlog;
+mod backoff;
 pub mod clocks;
 mod codec;
 mod confirmed;
@@ -48,6 +49,7 @@ mod network;
 mod node;
 mod pace;
 pub mod purge;
+mod runtime;
 pub mod sequencer;
 mod snapshot;
 mod state_machine;

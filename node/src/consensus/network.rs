@@ -48,6 +48,9 @@ const CHUNK_TIME: Duration = Duration::from_secs(120);
 /// How long a heartbeat beside a longer message may take.
 const BEAT: Duration = Duration::from_secs(2);
 
+/// How long a vote may take. One that comes after the next election has begun is ignored.
+const VOTE: Duration = Duration::from_secs(30);
+
 /// How long it may take for each on average: a snapshot that is under way holds up others' work on both sides.
 const SLOWEST: Duration = Duration::from_secs(10);
 
@@ -171,15 +174,16 @@ pub(super) struct Connection<T> {
     network: Network<T>,
     to: u64,
     member: Member,
-    /// Entries that are under way, though nobody may wait for the answer just now.
+    /// The message that is under way, though nobody may wait for the answer just now.
     under_way: Option<UnderWay>,
 }
 
-/// Entries on their way to a member: from the leader with this vote, behind this entry, up to the last.
+/// A message on its way to a member: from the leader with this vote, behind this entry, up to the last if it has entries.
 struct UnderWay {
     vote: Vote,
     before: Option<LogId>,
-    last: LogId,
+    last: Option<LogId>,
+    commit: Option<LogId>,
     asked: Instant,
     /// Never locked: openraft wants connections that threads could share.
     answer: Mutex<BoxFuture<'static, Result<Bytes, Error>>>,
@@ -217,14 +221,20 @@ impl<T: Transport> Connection<T> {
     }
 
     /// Sends entries up to `last`, or waits on for as many of them as are under way. Gives the answer, when they were sent, and the last of
-    /// them.
-    async fn send_entries(
+    /// them. Heartbeats are not cancelled either: a follower that was frozen would find none when it runs again.
+    async fn send(
         &mut self,
         request: &Append,
-        last: LogId,
+        last: Option<LogId>,
     ) -> Result<(Result<Bytes, Error>, Instant, Option<LogId>), Failure> {
-        let (vote, before) = (request.vote, request.prev_log_id);
-        let same = |sent: &UnderWay| sent.vote == vote && sent.before == before && sent.last <= last;
+        let (vote, before, commit) = (request.vote, request.prev_log_id, request.leader_commit);
+        let same = |sent: &UnderWay| {
+            let is_same_heartbeat = last.is_none() && sent.commit == commit && sent.asked.elapsed() < BEAT;
+            let has_same_entries = sent.last.is_some() && sent.last <= last;
+            sent.vote == vote
+                && sent.before == before
+                && (has_same_entries || sent.last.is_none() && is_same_heartbeat)
+        };
         let sent = match self.under_way.take().filter(same) {
             Some(sent) => {
                 tokio::spawn(self.beat(vote)?);
@@ -232,12 +242,12 @@ impl<T: Transport> Connection<T> {
             }
             None => {
                 let answer = Mutex::new(self.carry(self.write(request, self.shown(&vote)?)?));
-                UnderWay { vote, before, last, asked: Instant::now(), answer }
+                UnderWay { vote, before, last, commit, asked: Instant::now(), answer }
             }
         };
         // It stays there when openraft waits no longer.
         let sent = self.under_way.insert(sent);
-        let answered = (sent.answer.get_mut().await, sent.asked, Some(sent.last));
+        let answered = (sent.answer.get_mut().await, sent.asked, sent.last);
         self.under_way = None;
         Ok(answered)
     }
@@ -326,13 +336,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let confirmed = &self.network.known.confirmed;
         confirmed.check_term(request.vote).map_err(|violation| broken(&violation))?;
         let last = request.entries.last().map(|entry| entry.log_id);
-        let (answer, asked, sent) = match last {
-            Some(last) => self.send_entries(&request, last).await?,
-            None => {
-                let (message, asked) = (self.write(&request, self.shown(&request.vote)?)?, Instant::now());
-                (self.carry(message).await, asked, None)
-            }
-        };
+        let (answer, asked, sent) = self.send(&request, last).await?;
         let (mut answer, _) = self.read(answer, asked)?;
         if matches!(answer, Appended::Success) && sent < last {
             // The log has grown since they were sent: openraft goes on from there.
@@ -363,15 +367,21 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
     async fn vote(&mut self, request: Elect, _: RPCOption) -> Result<Elected, Failure> {
         let (transport, grants) = (&self.network.transport, &self.network.known.grants);
         let (transfers, term) = (&self.network.known.transfers, request.vote.leader_id.term);
+        let call = async |message| {
+            let answer = timeout(VOTE, transport.vote(self.to, &self.member, message)).await;
+            answer.unwrap_or_else(|_| Err(Error::Unreachable("no vote in time".into())))
+        };
         let (message, mut asked) =
             (self.write(&request, transfers.shown(term, Bytes::new()))?, Instant::now());
-        let mut answer = transport.vote(self.to, &self.member, message).await;
+        let mut answer = call(message).await;
         if let Err(Error::Refused(_)) = answer {
-            // Perhaps only because it is not this node's turn there: then others' grants help. Raft does not wait for ever.
-            let borne_out = grants.borne_out(term).await.map_err(|violation| broken(&violation))?;
+            // Perhaps only because it is not this node's turn there: then others' grants help.
+            let borne_out =
+                timeout(VOTE, grants.borne_out(term)).await.map_err(|late| Unreachable::new(&late))?;
+            let borne_out = borne_out.map_err(|violation| broken(&violation))?;
             let message = self.write(&request, transfers.shown(term, borne_out))?;
             asked = Instant::now();
-            answer = transport.vote(self.to, &self.member, message).await;
+            answer = call(message).await;
         }
         let (mut answer, shown): (Elected, _) = self.read(answer, asked)?;
         guard::check_elected(&request, &answer).map_err(|violation| broken(&violation))?;

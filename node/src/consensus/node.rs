@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use super::backlog::Backlog;
+use super::backoff::Backoff;
 use super::clocks::{Agreement, Clocks};
 use super::confirmed::Confirmed;
 use super::doubts::Doubts;
@@ -81,9 +82,8 @@ impl Options {
             ..Config::default()
         };
         let config = config.validate().map_err(|error| Error::Options(error.to_string()))?;
-        // Of these openraft makes the lease, and how long it waits for a vote.
-        let lease = millis(self.lease());
-        Ok(Config { election_timeout_min: lease.saturating_sub(1), election_timeout_max: lease, ..config })
+        // openraft uses the first as its timeout for a vote (see `runtime`), and the second as the lease.
+        Ok(Config { election_timeout_min: 0, election_timeout_max: millis(self.lease()), ..config })
     }
 }
 
@@ -135,6 +135,7 @@ pub async fn start<M: Machine, T: Transport>(
         warn!(entry = lost.index, "the ledger was lost behind the purged log: it must come by snapshot");
     }
     let machine = machine as Arc<dyn Snapshots>;
+    let backoff = Mutex::new(Backoff::new(options.election_min, options.election_max));
     let (taking, appending) = (tokio::sync::Mutex::new(()), tokio::sync::Mutex::new(()));
     let (told, shown) = (OnceLock::new(), OnceLock::new());
     let inner = handle::Inner {
@@ -155,7 +156,7 @@ pub async fn start<M: Machine, T: Transport>(
         shown,
         doubts,
         failures,
-        spoke: Mutex::default(),
+        backoff,
         unheard,
         silent,
         resting: watch::Sender::default(),

@@ -35,8 +35,8 @@ const UNDISTURBED: u32 = 4096;
 /// After so many times the longest election since a claim was believed a member counts as one that made none. Sooner, a liar would
 /// only have to wait for that.
 const FORGIVEN: u32 = 4 * UNDISTURBED;
-/// The longest pause of a candidate.
-const TURN: u32 = 4;
+/// The longest pause of a candidate. Each vote restarts the voter's election timeout, so this has to be longer.
+const TURN: u32 = 2 * super::backoff::MAX_FACTOR;
 /// After so many times the longest election without a call a member counts as one that made none.
 const FORGOTTEN: u32 = 128;
 
@@ -172,7 +172,7 @@ mod tests {
     fn a_candidate_that_calls_too_often_waits() {
         let (mut candidates, start) = (Candidates::new(ELECTION / 2, ELECTION), Instant::now());
         let mut given = Vec::new();
-        for hundredth in 0..2000_u32 {
+        for hundredth in 0..5000_u32 {
             let now = start + ELECTION / 100 * hundredth;
             if candidates.check(2, now).is_ok() {
                 candidates.given(2, now);
@@ -182,8 +182,8 @@ mod tests {
             // That it led is no credit to it.
             candidates.led(2);
         }
-        assert_eq!(given, [0, 25, 75, 175, 375, 775, 1175, 1575, 1975]);
-        let now = start + ELECTION * 20;
+        assert_eq!(given, [0, 25, 75, 175, 375, 775, 1575, 3175, 4775]);
+        let now = start + ELECTION * 50;
         assert!(candidates.check(2, now).is_err());
         candidates.led(3);
         assert_eq!(candidates.check(2, now), Ok(()), "another one leads");

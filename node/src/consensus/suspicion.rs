@@ -13,8 +13,9 @@
 //!   heartbeats. Who calls no more hears it again: then this node takes its messages as well. (Where no member may be compromised, calls do not count: there the lease alone decides.)
 //! - Of each author the suspicion of the latest term counts, and nothing of a member that is convicted of misconduct, which is
 //!   followed no more either.
-//! - A leader that was dropped gets no vote for a while, longer each time. At most `f` members are kept from leading
-//!   so at a time, those dropped last, and none for ever: so there is always somebody to elect.
+//! - A leader that was dropped by signed suspicions gets no vote for a while, longer each time. Calls ban nobody: slow
+//!   servers make them too. At most `f` members are banned at a time, those dropped last. Bans are suspended when no
+//!   leader was followed for longer than any election timeout: the banned one may be the only one with the whole log.
 //! - With each leader that was dropped lately, commands have twice the time, up to [`MOST_ELECTIONS`] times: a
 //!   cluster that is slow is not faster with another leader.
 //!
@@ -41,6 +42,8 @@ const FRESH: u32 = 3;
 const BAN: u32 = 20;
 /// How often that doubles.
 const MOST_BANS: u32 = 4;
+/// After how many times the longest election without a leader bans are suspended.
+const LEADERLESS: u32 = super::backoff::MAX_FACTOR + 2;
 /// How many leaders that were dropped are kept in mind.
 const DROPPED: usize = 8;
 
@@ -75,8 +78,10 @@ pub(super) struct Suspicions {
     election: Duration,
     held: BTreeMap<u64, Held>,
     calls: BTreeMap<u64, (u64, Instant)>,
-    /// By term and leader; and whether so many have signed it, so that it stays so.
-    dropped: BTreeMap<(u64, u64), bool>,
+    /// By term and leader.
+    dropped: BTreeSet<(u64, u64)>,
+    /// When a leader was last accepted or dropped.
+    led: Option<Instant>,
     bans: BTreeMap<u64, Ban>,
     convicted: BTreeSet<u64>,
     drops: u64,
@@ -93,7 +98,8 @@ impl Suspicions {
             election,
             held: BTreeMap::new(),
             calls: BTreeMap::new(),
-            dropped: BTreeMap::new(),
+            dropped: BTreeSet::new(),
+            led: None,
             bans: BTreeMap::new(),
             convicted: BTreeSet::new(),
             drops: 0,
@@ -147,28 +153,37 @@ impl Suspicions {
             return Err(Doubt::Convicted);
         }
         let found = self.against(leader, term, with_calls, now);
-        let before = self.dropped.get(&(term, leader)).copied();
-        if before == Some(true) {
+        if self.dropped.contains(&(term, leader)) {
             return Err(Doubt::Suspected { found });
         }
         if found <= self.faulty {
+            self.led = Some(now);
             return Ok(());
         }
-        if before.is_none() {
+        if self.against(leader, term, false, now) > self.faulty {
             self.drop_leader(leader, now);
-        }
-        let signed = self.against(leader, term, false, now) > self.faulty;
-        self.dropped.insert((term, leader), signed);
-        while self.dropped.len() > DROPPED {
-            self.dropped.pop_first();
+            self.dropped.insert((term, leader));
+            while self.dropped.len() > DROPPED {
+                self.dropped.pop_first();
+            }
         }
         Err(Doubt::Suspected { found })
+    }
+
+    /// Whether the leader of this term would be refused. Changes nothing.
+    pub(super) fn is_opposed(&self, leader: u64, term: u64, now: Instant) -> bool {
+        self.convicted.contains(&leader)
+            || self.dropped.contains(&(term, leader))
+            || self.against(leader, term, true, now) > self.faulty
     }
 
     /// Whether this member may be voted for.
     pub(super) fn check_candidate(&self, candidate: u64, now: Instant) -> Result<(), Doubt> {
         if self.convicted.contains(&candidate) {
             return Err(Doubt::Convicted);
+        }
+        if self.led.is_some_and(|led| now > led + self.election * LEADERLESS) {
+            return Ok(());
         }
         let mut banned: Vec<_> = self.bans.iter().filter(|(_, ban)| now < ban.until).collect();
         banned.sort_by_key(|(member, ban)| (std::cmp::Reverse(ban.since), **member));
@@ -214,7 +229,7 @@ impl Suspicions {
     fn drop_leader(&mut self, leader: u64, now: Instant) {
         self.drops += 1;
         self.level = (self.level_at(now) + 1).min(MOST_ELECTIONS.ilog2());
-        self.changed = Some(now);
+        (self.changed, self.led) = (Some(now), Some(now));
         let quiet = self.election * QUIET;
         let before = self.bans.get(&leader).filter(|ban| now < ban.until + quiet).map_or(0, |ban| ban.times);
         let times = (before + 1).min(MOST_BANS + 1);
@@ -284,7 +299,7 @@ mod tests {
         assert_eq!(known.check_leader(1, 7, true, now), Err(Doubt::Suspected { found: 2 }));
         let later = now + ELECTION * FRESH * 2;
         assert_eq!(known.check_leader(1, 7, true, later), Ok(()), "they hear it again");
-        assert_eq!(known.drops(), 1, "it was dropped once");
+        assert_eq!((known.drops(), known.check_candidate(1, later)), (0, Ok(())), "calls ban nobody");
         dropped(&mut known, 1, 7, now);
         assert!(known.check_leader(1, 7, true, later).is_err(), "what is signed stays");
         // With nobody to be compromised, one that calls is one that was away.
@@ -316,6 +331,16 @@ mod tests {
         now += ELECTION * QUIET;
         dropped(&mut known, 1, 8, now);
         assert_eq!(known.check_candidate(1, now), Err(Doubt::Dropped { left: ELECTION * BAN }), "long ago");
+    }
+
+    #[test]
+    fn bans_are_suspended_while_nobody_leads() {
+        let (mut known, now) = of(1);
+        dropped(&mut known, 1, 1, now);
+        let later = now + ELECTION * (LEADERLESS + 1);
+        assert_eq!(known.check_candidate(1, later), Ok(()));
+        assert_eq!(known.check_leader(2, 2, true, later), Ok(()));
+        assert!(known.check_candidate(1, later).is_err(), "another leads");
     }
 
     #[test]

@@ -13,6 +13,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = Member,
         SnapshotData = SnapshotData,
+        AsyncRuntime = super::runtime::Runtime,
 );
 
 /// What a leader proposes: one encoded ledger entry, opaque here.

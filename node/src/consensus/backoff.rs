@@ -1,0 +1,99 @@
+//! Exponential backoff of the election timeout. Pure: the time is passed in.
+//!
+//! The timeout doubles when it has proved too short: the same leader was heard again after a longer silence, or an
+//! election of this node brought no leader. It halves after a period without a silence that would then be too long.
+
+use std::time::{Duration, Instant};
+
+use super::types::Vote;
+
+/// The largest factor. A Byzantine leader can bring it about, so it bounds the time until an election.
+pub(super) const MAX_FACTOR: u32 = 8;
+/// After how many of the longest configured timeouts the factor halves.
+const CALM: u32 = 20;
+
+pub(super) struct Backoff {
+    /// The shortest and the longest configured timeout.
+    configured: (Duration, Duration),
+    /// The factor, and since when it has not been needed.
+    factor: Option<(u32, Instant)>,
+    /// The leader that was heard last, and when.
+    heard: Option<(Vote, Instant)>,
+}
+
+impl Backoff {
+    pub(super) const fn new(shortest: Duration, longest: Duration) -> Self {
+        Self { configured: (shortest, longest), factor: None, heard: None }
+    }
+
+    /// By how much the configured timeouts are multiplied now.
+    pub(super) fn factor(&self, now: Instant) -> u32 {
+        let Some((factor, since)) = self.factor else { return 1 };
+        let calm = now.saturating_duration_since(since).div_duration_f64(self.configured.1 * CALM);
+        factor.checked_shr(calm as u32).unwrap_or_default().max(1)
+    }
+
+    pub(super) fn last_heard(&self) -> Option<Instant> {
+        self.heard.map(|(_, at)| at)
+    }
+
+    /// A message of this leader has arrived.
+    pub(super) fn hear(&mut self, leader: Vote, now: Instant) {
+        let Some((_, before)) = self.heard.replace((leader, now)).filter(|(last, _)| *last == leader) else {
+            return;
+        };
+        let (silence, factor) = (now.saturating_duration_since(before), self.factor(now));
+        let timeout = self.configured.0 * factor;
+        if silence > timeout {
+            self.double(now);
+        } else if silence > timeout / 2 {
+            self.factor = Some((factor, now));
+        }
+    }
+
+    pub(super) fn double(&mut self, now: Instant) {
+        self.factor = Some(((self.factor(now) * 2).min(MAX_FACTOR), now));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The factor after each of these silences of one leader, in milliseconds.
+    fn factors(backoff: &mut Backoff, now: &mut Instant, silences: &[u64]) -> Vec<u32> {
+        let after = |silence: &u64| {
+            *now += Duration::from_millis(*silence);
+            backoff.hear(Vote::new_committed(1, 1), *now);
+            backoff.factor(*now)
+        };
+        silences.iter().map(after).collect()
+    }
+
+    #[test]
+    fn the_timeout_grows_until_silences_fit_it() {
+        let (mut backoff, mut now) = (Backoff::new(SECOND / 2, SECOND), Instant::now());
+        assert_eq!(factors(&mut backoff, &mut now, &[0, 150, 1400, 1400, 1400]), [1, 1, 2, 4, 4]);
+        assert_eq!(factors(&mut backoff, &mut now, &[1400; 100]), [4; 100], "it stays while it is needed");
+        assert_eq!(factors(&mut backoff, &mut now, &[9000, 9000]), [MAX_FACTOR; 2]);
+    }
+
+    #[test]
+    fn the_timeout_shrinks_under_a_steady_leader() {
+        let (mut backoff, mut now) = (Backoff::new(SECOND / 2, SECOND), Instant::now());
+        (0..3).for_each(|_| backoff.double(now));
+        let mut steady = factors(&mut backoff, &mut now, &[100; 700]);
+        steady.dedup();
+        assert_eq!(steady, [8, 4, 2, 1]);
+    }
+
+    #[test]
+    fn a_dead_leader_causes_no_backoff() {
+        let (mut backoff, now) = (Backoff::new(SECOND / 2, SECOND), Instant::now());
+        backoff.hear(Vote::new_committed(1, 1), now);
+        backoff.hear(Vote::new_committed(2, 3), now + SECOND * 2);
+        assert_eq!(backoff.factor(now + SECOND * 2), 1);
+    }
+}
