@@ -317,7 +317,20 @@ fn envelope(protected: &[u8], payload: &[u8], signature: &Signature, proof: Opti
     writer.bytes(payload).bytes(&signature.to_bytes()).finish()
 }
 
-fn parse<P: Payload>(bytes: &[u8]) -> Result<(Signed<P>, Option<&[u8]>), Error> {
+/// The payload of a signed object, without reading or verifying its signer. For deciding cheaply what to do with it.
+pub fn unverified_payload<P: Payload>(bytes: &[u8]) -> Result<P, Error> {
+    parse_payload(split::<P>(bytes)?.body)
+}
+
+/// The parts of a COSE_Sign1.
+struct Parts<'a> {
+    protected: &'a [u8],
+    proof: Option<&'a [u8]>,
+    body: &'a [u8],
+    signature: Signature,
+}
+
+fn split<P: Payload>(bytes: &[u8]) -> Result<Parts<'_>, Error> {
     if bytes.len() > P::MAX_BYTES {
         return Err(Error::TooLarge { most: P::MAX_BYTES, found: bytes.len() });
     }
@@ -329,14 +342,23 @@ fn parse<P: Payload>(bytes: &[u8]) -> Result<(Signed<P>, Option<&[u8]>), Error> 
     let body = reader.bytes()?;
     let signature = Signature::from_bytes(&reader.fixed("the signature", "64 bytes")?);
     reader.finish()?;
+    Ok(Parts { protected, proof, body, signature })
+}
 
-    let signer = parse_protected::<P>(protected)?;
+fn parse_payload<P: Payload>(body: &[u8]) -> Result<P, Error> {
     let mut reader = Reader::new(body);
     let mut map = reader.map()?;
     map.tagged(&mut reader, P::TAG)?;
     let payload = P::read(&mut map, &mut reader)?;
     map.finish(&reader)?;
     reader.finish()?;
+    Ok(payload)
+}
+
+fn parse<P: Payload>(bytes: &[u8]) -> Result<(Signed<P>, Option<&[u8]>), Error> {
+    let Parts { protected, proof, body, signature } = split::<P>(bytes)?;
+    let signer = parse_protected::<P>(protected)?;
+    let payload = parse_payload(body)?;
     let to_be_signed = to_be_signed(protected, body);
     let kept = match proof {
         None => bytes.to_vec(),

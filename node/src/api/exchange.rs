@@ -3,25 +3,32 @@
 mod forward;
 pub mod router;
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
+use fairpost_api::tls::Source;
 use fairpost_api::v1::exchange_server::Exchange as Service;
 use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, ShareParts, State};
 use fairpost_proto::chain::key_id;
-use fairpost_proto::cose::Signed;
+use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::entry::Demand;
-use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::ids::{self, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::posting::Posting;
 use fairpost_proto::request::Method;
+use fairpost_proto::terms::Terms;
 use fairpost_proto::vote::Certificate;
 use futures::stream::BoxStream;
+use tokio::task::unconstrained;
 use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
 use super::admission::layer::Arrival;
+use super::admission::window::Permit;
 use super::admission::{Admission, Client, Who, Working};
 use super::contact::{Admitted, Contact};
 use super::error::{self, Answer};
@@ -31,6 +38,9 @@ use crate::host::spans::{TARGET, step};
 use crate::ledger::{Exchange, Standing};
 use crate::store::VerifiedToken;
 use crate::witness;
+
+/// A receipt is urgent so long before its deadline, at least: longer than the SDK retries.
+const URGENT: ids::Span = ids::Span::from_seconds(60);
 
 pub struct ExchangeService {
     contact: Contact,
@@ -45,6 +55,7 @@ struct Taken {
     admitted: Admitted,
     /// What to have ordered, if anything was asked for and nothing stands yet.
     demand: Option<Demand>,
+    source: Source,
     _turn: Working,
 }
 
@@ -70,11 +81,13 @@ impl ExchangeService {
     }
 
     /// Checks what was signed, and the evidence for `verdict`, if that is still open; then waits for a turn at work.
+    /// It gives up its `permit` if it has to wait for that: else one party's backlog could fill the window.
     async fn admit(
         &self,
         method: Method,
         verdict: Option<Verdict>,
         request: Request<PartyRequest>,
+        permit: &mut Option<Permit>,
     ) -> Result<Taken, Status> {
         if self.contact.drain.is_drained() {
             return Err(error::unavailable("this node takes no requests for now: ask another"));
@@ -94,8 +107,70 @@ impl ExchangeService {
             Ok((admitted, demand))
         });
         let (admitted, demand) = checked.await?;
-        let turn = self.admission.work(&client, Who::Party(admitted.party)).await?;
-        Ok(Taken { admitted, demand, _turn: turn })
+        let mut turn = pin!(self.admission.work(&client, Who::Party(admitted.party)));
+        let turn = match futures::poll!(unconstrained(turn.as_mut())) {
+            Poll::Ready(turn) => turn?,
+            Poll::Pending => {
+                *permit = None;
+                turn.await?
+            }
+        };
+        Ok(Taken { admitted, demand, source: client.source, _turn: turn })
+    }
+
+    /// The same for a request that submits nothing.
+    async fn admit_query(&self, method: Method, request: Request<PartyRequest>) -> Result<Taken, Status> {
+        self.admit(method, None, request, &mut None).await
+    }
+
+    /// Waits for a place in the window before the request is verified. Returns none if it is verified first, because it
+    /// claims to be urgent, needs no place, or is malformed.
+    async fn enter_early(
+        &self,
+        method: Method,
+        request: &Request<PartyRequest>,
+    ) -> Result<Option<Permit>, Status> {
+        let source = Client::of(request).source;
+        if let Some(permit) = self.admission.window.try_enter(source) {
+            return Ok(Some(permit));
+        }
+        let Some(terms) = claimed_terms(request) else { return Ok(None) };
+        let exchange = terms.exchange();
+        if self.is_urgent(method, &terms) || self.has_token(&exchange)? {
+            return Ok(None);
+        }
+        self.enter(source, method, &exchange, false).await.map(Some)
+    }
+
+    async fn enter(
+        &self,
+        source: Source,
+        method: Method,
+        exchange: &ExchangeId,
+        is_urgent: bool,
+    ) -> Result<Permit, Status> {
+        // Once the exchange is ordered, another contact is most likely making its token. So seniority begins again.
+        let what = (method, exchange, self.contact.stands(exchange)?);
+        self.admission.window.enter(source, what, is_urgent).await
+    }
+
+    /// Whether this is a receipt that can't wait for many retries.
+    fn is_urgent(&self, method: Method, terms: &Terms) -> bool {
+        let left = terms.expires.millis().saturating_sub(clock::now().millis());
+        method == Method::Redeem && (1..=self.contact.near_millis().max(URGENT.millis())).contains(&left)
+    }
+
+    fn has_token(&self, exchange: &ExchangeId) -> Result<bool, Status> {
+        self.contact.collector.has_token(exchange).map_err(error::internal)
+    }
+
+    /// The verdict that stands, with its token. Making that takes a place in the window.
+    async fn finish(&self, taken: &Taken, method: Method) -> Result<(Exchange, VerifiedToken), Status> {
+        let exchange = &taken.admitted.exchange;
+        let is_stored = self.has_token(exchange)?;
+        let _permit =
+            if is_stored { None } else { Some(self.enter(taken.source, method, exchange, false).await?) };
+        self.contact.finish(exchange).await
     }
 
     async fn submit(
@@ -107,19 +182,38 @@ impl ExchangeService {
         let limit = patience(&request, self.limit);
         let span = tracing::debug_span!(target: TARGET, "submit", %verdict, exchange = Empty);
         let work = async {
-            let taken = self.admit(method, Some(verdict), request).instrument(step!("admit")).await?;
-            let Taken { admitted, demand, .. } = &taken;
+            let mut permit = self.enter_early(method, &request).await?;
+            let taken =
+                self.admit(method, Some(verdict), request, &mut permit).instrument(step!("admit")).await?;
+            let Taken { admitted, demand, source, .. } = &taken;
             Span::current().record("exchange", tracing::field::display(admitted.exchange));
             if let Some((exchange, _, token)) = self.handed(&admitted.exchange).await? {
                 return Ok(Response::new(outcome(Some((exchange, token)))));
             }
-            let (exchange, token) = match demand {
-                Some(demand) => self.contact.decide(admitted, demand).await?,
-                None => self.contact.finish(&admitted.exchange).await?,
+            let decided = match (demand, permit) {
+                (Some(demand), Some(permit)) => self.decide(admitted, demand, permit).await?,
+                (Some(demand), None) => {
+                    // Even if the receipt is shed, this node is a witness that it came in time.
+                    self.contact.check_time(admitted, demand).await?;
+                    let is_urgent = self.is_urgent(method, &admitted.nro.payload().terms);
+                    let permit = self.enter(*source, method, &admitted.exchange, is_urgent).await?;
+                    self.decide(admitted, demand, permit).await?
+                }
+                (None, Some(_permit)) => self.contact.finish(&admitted.exchange).await?,
+                (None, None) => self.finish(&taken, method).await?,
             };
-            Ok(Response::new(outcome(Some((exchange, token)))))
+            Ok(Response::new(outcome(Some(decided))))
         };
-        within(limit, work.instrument(span)).await
+        within(limit, Box::pin(work.instrument(span))).await
+    }
+
+    async fn decide(
+        &self,
+        admitted: &Admitted,
+        demand: &Demand,
+        permit: Permit,
+    ) -> Result<(Exchange, VerifiedToken), Status> {
+        self.contact.decide(admitted, demand).await.inspect(|_| permit.complete())
     }
 
     /// What proves the verdict where this node's log has none that is proved.
@@ -131,18 +225,24 @@ impl ExchangeService {
     }
 
     /// The verdict that stands, or that comes about because deadline and grace have passed.
-    async fn standing(&self, admitted: &Admitted) -> Result<Option<(Exchange, VerifiedToken)>, Status> {
+    async fn standing(
+        &self,
+        taken: &Taken,
+        method: Method,
+    ) -> Result<Option<(Exchange, VerifiedToken)>, Status> {
+        let admitted = &taken.admitted;
         if let Some((exchange, _, token)) = self.handed(&admitted.exchange).await? {
             return Ok(Some((exchange, token)));
         }
         if self.contact.stands(&admitted.exchange)? {
-            return self.contact.finish(&admitted.exchange).await.map(Some);
+            return self.finish(taken, method).await.map(Some);
         }
         if !self.contact.is_due(admitted) {
             return self.contact.may_deny().map(|()| None);
         }
         let demand = self.contact.demand(admitted, Verdict::Expired, None)?;
-        match self.contact.decide(admitted, &demand).await {
+        let permit = self.enter(taken.source, method, &admitted.exchange, false).await?;
+        match self.decide(admitted, &demand, permit).await {
             Ok(decided) => Ok(Some(decided)),
             // The leader's clock is behind this one: not yet.
             Err(status) if status.code() == tonic::Code::FailedPrecondition => {
@@ -213,8 +313,8 @@ impl Service for ExchangeService {
     async fn get_status(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
         let limit = patience(&request, self.limit);
         within(limit, async {
-            let taken = self.admit(Method::Status, None, request).await?;
-            Ok(Response::new(outcome(self.standing(&taken.admitted).await?)))
+            let taken = self.admit_query(Method::Status, request).await?;
+            Ok(Response::new(outcome(self.standing(&taken, Method::Status).await?)))
         })
         .await
     }
@@ -226,8 +326,8 @@ impl Service for ExchangeService {
         within(limit, async {
             let arrival = request.extensions().get::<Arrival>().cloned();
             // Who waits does no work: its turn is free.
-            let Taken { admitted, .. } = self.admit(Method::Status, None, request).await?;
-            Ok(Response::new(self.watchers.watch(admitted, arrival.as_ref())?))
+            let Taken { admitted, source, .. } = self.admit_query(Method::Status, request).await?;
+            Ok(Response::new(self.watchers.watch(admitted, source, arrival.as_ref())?))
         })
         .await
     }
@@ -235,11 +335,11 @@ impl Service for ExchangeService {
     async fn get_proof(&self, request: Request<PartyRequest>) -> Answer<ProofParts> {
         let limit = patience(&request, self.limit);
         within(limit, async {
-            let taken = self.admit(Method::Proof, None, request).await?;
+            let taken = self.admit_query(Method::Proof, request).await?;
             if let Some((exchange, certificate, token)) = self.handed(&taken.admitted.exchange).await? {
                 return Ok(Response::new(proof(exchange, &certificate, token)));
             }
-            let Some((exchange, token)) = self.standing(&taken.admitted).await? else {
+            let Some((exchange, token)) = self.standing(&taken, Method::Proof).await? else {
                 return Err(undecided());
             };
             if let Some(dropped) = exchange.dropped {
@@ -265,20 +365,32 @@ impl Service for ExchangeService {
     async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
         let limit = patience(&request, self.limit);
         within(limit, async {
-            let taken = self.admit(Method::Status, None, request).await?;
+            let taken = self.admit_query(Method::Status, request).await?;
             Ok(Response::new(self.posting(&taken.admitted)))
         })
         .await
     }
 
     async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
+        // Released clients ask every member for shares while their receipt is being shed.
+        if self.admission.window.is_full()
+            && let Some(terms) = claimed_terms(&request)
+            && !self.contact.stands(&terms.exchange())?
+        {
+            return Err(self.admission.window.shed());
+        }
         let limit = patience(&request, self.limit);
         within(limit, async {
-            let taken = self.admit(Method::Proof, None, request).await?;
+            let taken = self.admit_query(Method::Proof, request).await?;
             self.share(&taken.admitted, limit).await.map(Response::new)
         })
         .await
     }
+}
+
+/// The terms that a request claims, of which nothing is verified.
+fn claimed_terms(request: &Request<PartyRequest>) -> Option<Terms> {
+    cose::unverified_payload::<Nro>(&request.get_ref().nro).ok().map(|nro| nro.terms)
 }
 
 fn proof(exchange: Exchange, certificate: &Certificate, token: VerifiedToken) -> ProofParts {

@@ -52,6 +52,7 @@ const REASONS: [&str; 32] = [
 /// Describes them to the exporter, and has those begin whose labels are known.
 pub fn describe() {
     super::calls::describe();
+    super::admission::window::describe();
     crate::contact::metrics::describe();
     for reason in REASONS {
         counter!("fairpost_rejections_total", "reason" => reason).absolute(0);
@@ -80,6 +81,7 @@ pub async fn sample(connections: Connections, arrivals: Arrivals, admission: std
             gauge!("fairpost_queue_depth", "queue" => queue).set(waiting as f64);
             gauge!("fairpost_queue_working", "queue" => queue).set(working as f64);
         }
+        admission.window.sample();
         sleep_until(beat::next(SAMPLE)).await;
     }
 }

@@ -269,7 +269,8 @@ impl Peer for PeerService {
         let (member, _place) = self.caller(&request)?;
         let HealRequest { era, call, start } = request.into_inner();
         let told = self.healing.answer(member, EraNews { era, call, start }).await;
-        let EraNews { era, call, start } = told.map_err(error::internal)?;
+        let unhealthy = || Status::unavailable("this node is not known to be healthy");
+        let EraNews { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;
         Ok(Response::new(HealResponse { era, call, start }))
     }
 

@@ -31,7 +31,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{Connection, Place, Places};
+use fairpost_api::tls::{Connection, Place, Places, Source};
 use fairpost_api::v1::Outcome;
 use fairpost_proto::ids::{KeyId, Timestamp, Verdict};
 use futures::future::BoxFuture;
@@ -40,9 +40,11 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
 
-use super::admission::Party;
 use super::admission::layer::Arrival;
+use super::admission::window::Window;
+use super::admission::{Admission, Party};
 use super::contact::{Admitted, Contact};
 use super::error;
 use super::exchange::outcome;
@@ -67,20 +69,27 @@ const PART: usize = 32;
 
 pub struct Watchers {
     contact: Contact,
+    window: Window,
     places: Seats,
     halted: watch::Receiver<bool>,
 }
 
 impl Watchers {
-    pub fn new(contact: Contact, limits: &Limits, halted: watch::Receiver<bool>) -> Self {
+    pub fn new(
+        contact: Contact,
+        admission: &Admission,
+        limits: &Limits,
+        halted: watch::Receiver<bool>,
+    ) -> Self {
         let places = Seats::new(limits.watchers_per_party, limits.watchers);
-        Self { contact, places, halted }
+        Self { contact, window: admission.window.clone(), places, halted }
     }
 
     /// Watches the exchange of a request that was admitted, and arrived so: a watcher's place takes that of the request.
     pub(super) fn watch(
         &self,
         admitted: Admitted,
+        source: Source,
         arrival: Option<&Arrival>,
     ) -> Result<BoxStream<'static, Result<Outcome, Status>>, Status> {
         let place = self.places.take(admitted.party, admitted.signer);
@@ -90,7 +99,7 @@ impl Watchers {
         let mut signs = interval_at(now, SIGN_OF_LIFE);
         signs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let watching = Watching {
-            verdict: Box::pin(verdict(self.contact.clone(), admitted)),
+            verdict: Box::pin(verdict(self.contact.clone(), admitted, self.window.clone(), source)),
             stands,
             contact: self.contact.clone(),
             signs,
@@ -211,7 +220,12 @@ impl Watching {
     }
 }
 
-async fn verdict(contact: Contact, admitted: Admitted) -> Result<Decided, Status> {
+async fn verdict(
+    contact: Contact,
+    admitted: Admitted,
+    window: Window,
+    source: Source,
+) -> Result<Decided, Status> {
     let certified = async {
         let certified = contact.witness.certified(&admitted.exchange).await;
         certified.map_err(error::internal)?;
@@ -219,7 +233,7 @@ async fn verdict(contact: Contact, admitted: Admitted) -> Result<Decided, Status
     };
     tokio::select! {
         decided = certified => decided,
-        expired = expiry(&contact, &admitted) => expired,
+        expired = expiry(&contact, &admitted, &window, source) => expired,
         () = handed_over(&contact, &admitted) => Err(error::unavailable("the next epoch decides this exchange: ask again")),
     }
 }
@@ -234,7 +248,12 @@ async fn handed_over(contact: &Contact, admitted: &Admitted) {
 }
 
 /// Asks for Expired when it is due.
-async fn expiry(contact: &Contact, admitted: &Admitted) -> Result<Decided, Status> {
+async fn expiry(
+    contact: &Contact,
+    admitted: &Admitted,
+    window: &Window,
+    source: Source,
+) -> Result<Decided, Status> {
     let due = admitted.nro.payload().terms.expires.plus(contact.view.parameters().grace);
     loop {
         // By the clock each time: it may have been set since.
@@ -243,9 +262,19 @@ async fn expiry(contact: &Contact, admitted: &Admitted) -> Result<Decided, Statu
             return pending().await;
         }
         if left.is_zero() {
+            // A mailing's exchanges all expire at once.
+            let permit = match window.enter(source, admitted.exchange, false).await {
+                Ok(permit) => permit,
+                Err(shed) => {
+                    sleep(shed.get_details_retry_info().and_then(|info| info.retry_delay).unwrap_or(RETRY))
+                        .await;
+                    continue;
+                }
+            };
             let admitted = Admitted { now: clock::now(), nro: admitted.nro.clone(), ..*admitted };
             let demand = contact.demand(&admitted, Verdict::Expired, None)?;
-            match contact.decide(&admitted, &demand).await {
+            let decided = contact.decide(&admitted, &demand).await.inspect(move |_| permit.complete());
+            match decided {
                 // The leader's clock is behind this one: not yet.
                 Err(status) if status.code() == Code::FailedPrecondition => sleep(SIGN_OF_LIFE).await,
                 decided => return decided,

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::tls::Places;
-use tokio::time::timeout;
 
 use crate::consensus;
+use crate::host::running_time;
 
 /// How long to wait at first before suspicions are passed on again, and at most.
 const REPEAT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(32));
@@ -37,11 +37,10 @@ pub(crate) async fn measure(consensus: &consensus::Handle, waited: Duration) {
     loop {
         let followed = consensus.followed();
         let left = consensus.patience().saturating_sub(std::mem::take(&mut waited));
-        match timeout(left, leader.changed()).await {
-            Ok(Ok(())) => {}
-            // Raft has stopped.
-            Ok(Err(_)) => return,
-            Err(_) => {
+        tokio::select! {
+            // An error means that Raft has stopped.
+            changed = leader.changed() => if changed.is_err() { return },
+            () = running_time::sleep(left) => {
                 if let Some((leader, term)) = followed {
                     consensus.suspect(leader, term);
                 }

@@ -6,6 +6,7 @@
 //! measured by what comes about: a command that holds is to be certified here within the
 //! [patience](consensus::Handle::patience), or to be refused for a reason that this node finds itself (`settles`).
 //!
+//! - That time runs only while this process does, and only for the oldest pending command ([`super::progress`]).
 //! - When half of that time has passed for a command of its own, the contact begins a trial, and asks the other members for one:
 //!   suspicions of `f + 1` are needed, and each suspects on its own evidence only.
 //! - In a trial a member checks the command, hands it to the leader again and again, and when its patience is over suspects the
@@ -34,13 +35,13 @@ use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::level::Level;
 use fairpost_proto::view::View;
-use tokio::time::timeout;
 use tracing::debug;
 
 use super::Contact;
+use super::progress::Timer;
 use crate::ceremony::leader::{self, LONGEST, RETRY};
 use crate::consensus;
-use crate::host::clock;
+use crate::host::{clock, running_time};
 use crate::members::MemberClients;
 
 /// How many trials may be under way for each member.
@@ -53,14 +54,33 @@ pub type Trials = leader::Trials<u16, Key, EACH>;
 type Key = (ExchangeId, Verdict, bool);
 
 impl Trials {
-    /// Begins a trial for a command of this node's own, whose leader has had so long already, and asks the others for one.
-    pub(super) fn begin(&self, contact: &Contact, exchange: ExchangeId, demand: &Demand, waited: Duration) {
-        let own = contact.consensus.id();
-        let Ok(own) = u16::try_from(own) else { return };
-        let command = Command::Party(demand.clone()).to_bytes();
-        let asked = SuspectRequest { suspicions: Vec::new(), command };
-        let peers = Arc::clone(&contact.peers);
-        self.start(contact, own, exchange, demand.clone(), waited, async move { peers.suspect(asked).await });
+    /// Begins a trial for a command of this node's own, and asks the others for one, once the command has been the oldest
+    /// for half the patience. It was submitted that long ago, while this node `followed` that leader.
+    pub(super) fn begin(
+        &self,
+        contact: &Contact,
+        exchange: ExchangeId,
+        demand: &Demand,
+        timer: Timer,
+        followed: Option<(u64, u64)>,
+    ) {
+        let Ok(own) = u16::try_from(contact.consensus.id()) else { return };
+        let (contact, demand) = (contact.clone(), demand.clone());
+        tokio::spawn(async move {
+            let half = contact.consensus.patience() / 2;
+            let is_oldest = timer.run(|was_restarted| running_time::sleep(half * was_restarted.into()));
+            tokio::select! {
+                biased;
+                _ = contact.witness.certified(&exchange) => return,
+                () = is_oldest => {}
+            }
+            let waited = if contact.consensus.followed() == followed { half } else { Duration::ZERO };
+            let asked =
+                SuspectRequest { suspicions: Vec::new(), command: Command::Party(demand.clone()).to_bytes() };
+            let peers = Arc::clone(&contact.peers);
+            let ask = async move { peers.suspect(asked).await };
+            contact.trials.start(&contact, own, (exchange, demand), (timer, waited), ask);
+        });
     }
 
     /// Begins a trial for `member`, if the command holds.
@@ -74,7 +94,13 @@ impl Trials {
         let exchange = check(contact.ledger.level(view), view, &demand, clock::now())?;
         // By now it may have come about.
         if !contact.stands(&exchange).unwrap_or(true) {
-            self.start(contact, member, exchange, demand, Duration::ZERO, async {});
+            self.start(
+                contact,
+                member,
+                (exchange, demand),
+                (contact.timers.start(), Duration::ZERO),
+                async {},
+            );
         }
         Ok(())
     }
@@ -83,9 +109,8 @@ impl Trials {
         &self,
         contact: &Contact,
         member: u16,
-        exchange: ExchangeId,
-        demand: Demand,
-        waited: Duration,
+        (exchange, demand): (ExchangeId, Demand),
+        (timer, waited): (Timer, Duration),
         ask: impl Future<Output = ()> + Send + 'static,
     ) {
         let Some(place) = self.places.take(member) else { return };
@@ -95,15 +120,21 @@ impl Trials {
         tokio::spawn(async move {
             let (_place, _running, _waits) = (place, running, contact.waiting.enter());
             debug!(%exchange, member, "the leader is on trial");
-            let longest = contact.consensus.patience() * LONGEST;
+            let consensus = &contact.consensus;
+            let timed = timer.run(|was_restarted| async move {
+                tokio::select! {
+                    () = leader::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
+                    () = running_time::sleep(consensus.patience() * LONGEST) => {}
+                }
+            });
             let ended = async {
                 tokio::select! {
                     _ = contact.witness.certified(&exchange) => {}
                     () = hand_in(&contact, &demand) => {}
-                    () = leader::measure(&contact.consensus, waited) => {}
+                    () = timed => {}
                 }
             };
-            let _ = tokio::join!(timeout(longest, Box::pin(ended)), ask);
+            tokio::join!(Box::pin(ended), ask);
         });
     }
 }

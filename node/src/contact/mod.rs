@@ -8,6 +8,7 @@
 
 pub mod leader_probes;
 pub(crate) mod metrics;
+pub mod progress;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +29,7 @@ use tonic::Status;
 use tracing::{Instrument as _, debug};
 
 use self::leader_probes::{Trials, settles};
-use crate::consensus::{self, sequencer};
+use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::Drain;
 use crate::host::spans::step;
@@ -107,6 +108,7 @@ pub struct Contact {
     pub rounds: rounds::Handle,
     /// Has the leader suspected that brings nothing about.
     pub trials: Trials,
+    pub timers: progress::Timers,
     /// Whether parties' requests are taken.
     pub drain: Drain,
     pub space: space::Handle,
@@ -160,13 +162,15 @@ impl Contact {
         }
         self.space.check()?;
         self.ledger.tenure().until_votable(&demand.nro).await;
+        let timer = self.timers.start();
         let mut work = Box::pin(async {
             let whole = Instant::now();
             self.check_time(admitted, demand).await?;
             let started = Instant::now();
-            self.order(demand).instrument(step!("order")).await?;
+            self.order(Some(&admitted.exchange), demand).instrument(step!("order")).await?;
             metrics::stage("order", started.elapsed());
-            let finished = self.finish(&admitted.exchange).await?;
+            let finished = self.finish_since(&admitted.exchange, started).await?;
+            timer.complete();
             metrics::stage("whole", whole.elapsed());
             Ok(finished)
         });
@@ -174,8 +178,7 @@ impl Contact {
         if let Ok(done) = tokio::time::timeout(half, &mut work).await {
             return done;
         }
-        let waited = if self.consensus.followed() == followed { half } else { Duration::ZERO };
-        self.trials.begin(self, admitted.exchange, demand, waited);
+        self.trials.begin(self, admitted.exchange, demand, timer.clone(), followed);
         work.await
     }
 
@@ -206,7 +209,7 @@ impl Contact {
     }
 
     /// Rejects a receipt here that every node would reject later, and keeps when a late one was first seen.
-    async fn check_time(&self, admitted: &Admitted, demand: &Demand) -> Result<(), Status> {
+    pub async fn check_time(&self, admitted: &Admitted, demand: &Demand) -> Result<(), Status> {
         if demand.verdict != Verdict::Released {
             return Ok(());
         }
@@ -217,8 +220,7 @@ impl Contact {
             return Err(error::too_late(expires, now));
         }
         // Only a receipt that might come too late needs a witness that it did not.
-        let near = parameters.skew.millis() * 2 + parameters.grace.millis();
-        if now < expires && now.distance(expires).millis() <= near {
+        if now < expires && now.distance(expires).millis() <= self.near_millis() {
             let (nro, nrr) = (demand.nro.clone(), demand.evidence.clone().unwrap_or_default());
             let kept = self.witness.saw_receipt(&admitted.exchange, now, nro, nrr).await;
             kept.map_err(error::internal)?;
@@ -226,10 +228,21 @@ impl Contact {
         Ok(())
     }
 
-    /// Has a command ordered, by whoever leads, until the ledger has decided on it. Takes as long as it takes.
-    async fn order(&self, demand: &Demand) -> Result<(), Status> {
+    /// How long before its deadline a receipt might be ordered too late.
+    pub fn near_millis(&self) -> u64 {
+        let parameters = self.view.parameters();
+        parameters.skew.millis() * 2 + parameters.grace.millis()
+    }
+
+    /// Has a command ordered, by whoever leads, until the ledger has decided on it, or has a verdict on `exchange`.
+    /// Takes as long as it takes.
+    async fn order(&self, exchange: Option<&ExchangeId>, demand: &Demand) -> Result<(), Status> {
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
         loop {
+            // Only the leader's answer may have been lost.
+            if exchange.map(|exchange| self.stands(exchange)).transpose()? == Some(true) {
+                return Ok(());
+            }
             if self.ledger.tenure().turns_away(&demand.nro) {
                 return Err(error::unavailable("this exchange is being handed to the next epoch: ask again"));
             }
@@ -277,7 +290,13 @@ impl Contact {
         let results = match self.sequencer.order(vec![command.clone()]).await {
             Ok(results) => results,
             Err(sequencer::Error::NotLeader { leader: Some(leader) }) => {
-                return self.peers.forward(leader, command).await;
+                let mut leads = self.consensus.watch_leader();
+                let is_other =
+                    |now: &Option<Leader>| now.as_ref().is_some_and(|now| now.id != u64::from(leader));
+                return tokio::select! {
+                    result = self.peers.forward(leader, command) => result,
+                    _ = leads.wait_for(is_other) => Err("another node leads by now".to_owned()),
+                };
             }
             Err(other) => return Err(other.to_string()),
         };
@@ -286,10 +305,19 @@ impl Contact {
 
     /// Waits until the verdict is certified, and gives it with its token.
     pub async fn finish(&self, exchange: &ExchangeId) -> Result<(Exchange, VerifiedToken), Status> {
+        self.finish_since(exchange, Instant::now()).await
+    }
+
+    /// The same for a request whose work began at `since`.
+    async fn finish_since(
+        &self,
+        exchange: &ExchangeId,
+        since: Instant,
+    ) -> Result<(Exchange, VerifiedToken), Status> {
         let started = Instant::now();
         let mut missing = None;
         loop {
-            match self.collector.token(exchange).await {
+            match self.collector.token_since(exchange, since).await {
                 Ok((exchange, token)) => {
                     metrics::stage("finish", started.elapsed());
                     metrics::verdicts(exchange.leaf.verdict).increment(1);
@@ -332,7 +360,7 @@ impl Orders for Contact {
     fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {
-            let ordered = Self::order(&contact, &demand).await;
+            let ordered = Self::order(&contact, None, &demand).await;
             ordered.map_err(|status| status.message().to_owned())
         })
     }

@@ -1,6 +1,7 @@
 //! Long work that must not slow verdicts down.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
@@ -39,5 +40,59 @@ where
     async move {
         thread?;
         result.await.map_err(|_| io::Error::other("a background thread panicked"))
+    }
+}
+
+/// For each verdict during a step, background work rests for so many times the step's length, and at most for [`MAX_REST`].
+const REST: u32 = 6;
+const MAX_REST: u32 = 24;
+/// No rest is longer, however long a step has waited for somebody.
+const LONGEST_REST: Duration = Duration::from_secs(10);
+
+/// Paces background work that loads other members or the disk too, which a thread's priority can't.
+pub(crate) struct Pace {
+    verdicts: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// When the step began, and how many verdicts there were before the last rest.
+    step: (Instant, u64),
+    longest: Duration,
+}
+
+impl Pace {
+    /// Begins the first step. `verdicts` counts those of this node.
+    pub(crate) fn new(verdicts: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self { step: (Instant::now(), verdicts()), verdicts: Box::new(verdicts), longest: LONGEST_REST }
+    }
+
+    /// The same with shorter rests, for work that somebody waits for.
+    pub(crate) fn resting_at_most(self, longest: Duration) -> Self {
+        Self { longest, ..self }
+    }
+
+    /// Ends a step, and begins the next one after a rest. An idle cluster needs none.
+    pub(crate) async fn rest(&mut self) {
+        let verdicts = (self.verdicts)();
+        let rest = rest(self.step.0.elapsed(), verdicts.saturating_sub(self.step.1)).min(self.longest);
+        if !rest.is_zero() {
+            tokio::time::sleep(rest).await;
+        }
+        // A step may be shorter than an entry takes. So the verdicts during the rest count too, in proportion.
+        let after = (self.verdicts)();
+        self.step =
+            (Instant::now(), after.saturating_sub(after.saturating_sub(verdicts) / u64::from(MAX_REST)));
+    }
+}
+
+fn rest(step: Duration, verdicts: u64) -> Duration {
+    step * u32::try_from(verdicts).unwrap_or(u32::MAX).saturating_mul(REST).min(MAX_REST)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn background_work_rests_only_beside_verdicts() {
+        let rests = [0, 1, 300].map(|verdicts| rest(Duration::from_millis(10), verdicts).as_millis());
+        assert_eq!(rests, [0, 60, 240]);
     }
 }

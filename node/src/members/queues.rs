@@ -36,6 +36,8 @@ const HOLD: Duration = Duration::from_millis(20);
 const COMMANDS: usize = 64;
 /// And how many bytes of them, where it is more than one: half of what goes in an entry.
 const COMMAND_BYTES: usize = 2 << 20;
+/// How long the leader may take to order commands. Those that are forwarded again go to the end of its queue.
+const ORDERING: Duration = Duration::from_secs(4);
 /// How long shares may come that were asked for with one call: a member that signs many has a queue.
 const ALL_SHARES: Duration = Duration::from_secs(6);
 
@@ -152,10 +154,11 @@ async fn gather<T>(queue: &mut mpsc::Receiver<T>, most: usize) -> Vec<T> {
 
 pub(super) async fn forward(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<Forward>) {
     loop {
-        let batch = gather(&mut queue, COMMANDS).await;
+        let mut batch = gather(&mut queue, COMMANDS).await;
         if batch.is_empty() {
             return;
         }
+        batch.retain(|forward| !forward.answer.is_closed());
         for part in parts(batch) {
             let call = tokio::spawn(forward_batch(client.clone(), part));
             // The leader answers when an entry is applied, and orders the next ones together: they may as well come together. On a
@@ -189,9 +192,9 @@ async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<Forward>
         parents.extend(forward.parent);
         answers.push(forward.answer);
     }
-    let mut request = timed(TIMEOUT, ForwardRequest { commands });
+    let mut request = timed(ORDERING, ForwardRequest { commands });
     spans::attach(request.metadata_mut(), parents);
-    let answer = answered(TIMEOUT, client.forward(request)).await;
+    let answer = answered(ORDERING, client.forward(request)).await;
     let mut results = answer.map(|answer| answer.results.into_iter());
     for answer in answers {
         let result = match &mut results {

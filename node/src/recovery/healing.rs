@@ -5,8 +5,10 @@
 //! A leader that lies can leave honest members with logs in which they can't go on together, also after each has gone back as far as it may
 //! ([`super::fork`]). So where something waits in vain, though a quorum is there, they begin another era ([`fairpost_proto::era`]):
 //!
-//! 1. A member **stands still** while a command waits to be ordered, or the log has grown, and no quorum signs a longer one. After a while it calls for
-//!    the next era, and tells all others so. Who hears more than `f` calls calls as well, if nothing comes about meanwhile.
+//! 1. A member **stalls** while a command waits to be ordered, or the log has grown, and no quorum signs a longer one.
+//!    That time counts only while this member is healthy, and a quorum of healthy members answers promptly. It calls for
+//!    the next era after seconds if there is a sign of a fork, else after minutes. Who hears more than `f` calls calls as
+//!    well. A checkpoint withdraws the call.
 //! 2. The member whose turn it is signs the start with the calls of a quorum. If it does not, the next one's turn comes in the era behind that.
 //! 3. Whoever is shown a start writes it down, and starts again for it ([`super::era`]). Who was away is shown it by those who have begun: a member that
 //!    hears no leader asks.
@@ -18,7 +20,7 @@
 //! Levels above the first: an earlier version knows of no eras, and a cluster may still have it at level 1.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
@@ -31,11 +33,11 @@ use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::sleep_until;
+use tokio::time::{sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
 use super::era::{first, history};
-use super::standstill::{Calls, Standstill, patience};
+use super::standstill::{Calls, Look, Stall, Standstill};
 use crate::consensus::{self, LogStore};
 use crate::host::halt::halted;
 use crate::host::{beat, clock};
@@ -49,6 +51,10 @@ const EVERY: Duration = Duration::from_secs(1);
 const ASKS: Duration = Duration::from_secs(2);
 /// How long others may call before it does so, too.
 const FOLLOWS: Duration = Duration::from_secs(2);
+/// How long a healthy member takes at most for an answer or a synced write.
+const PROMPT: Duration = Duration::from_secs(1);
+/// How long a member counts as healthy after it has checked that. A look may wait for a silent member meanwhile.
+const HEALTHY: Duration = Duration::from_secs(4);
 /// After what time it signs its call anew, with a later clock.
 const AGAIN: Duration = Duration::from_secs(15);
 
@@ -86,6 +92,8 @@ pub struct Options {
     pub consensus: consensus::Handle,
     pub members: Arc<dyn Members>,
     pub waiting: Waiting,
+    /// Whether the disk has room for new exchanges.
+    pub has_room: Box<dyn Fn() -> bool + Send + Sync>,
     /// How the era that runs has begun; none: it is the first.
     pub beginning: Option<Beginning>,
     /// Hears that this node is to start again for another era.
@@ -97,6 +105,10 @@ struct Inner {
     calls: Mutex<Calls>,
     /// This member's call, and when it was signed.
     own: Mutex<Option<(Signed<Call>, Instant)>>,
+    /// When this member last found itself healthy.
+    healthy_at: Mutex<Option<Instant>>,
+    /// Whether another member has asked since the last look.
+    was_asked: AtomicBool,
 }
 
 /// Who answers the other members. Clones are the same.
@@ -111,7 +123,8 @@ impl Handle {
         let running = options.beginning.as_ref().map_or(0, |beginning| beginning.era);
         gauge!("fairpost_era").set(f64::from(running));
         let calls = Mutex::new(Calls::new(Arc::clone(&options.view), options.index, running));
-        Self(Arc::new(Inner { options, calls, own: Mutex::default() }))
+        let (own, healthy_at, was_asked) = Default::default();
+        Self(Arc::new(Inner { options, calls, own, healthy_at, was_asked }))
     }
 
     /// The era that runs here.
@@ -119,19 +132,22 @@ impl Handle {
         self.0.calls.lock().running()
     }
 
-    /// Takes what a member tells, and gives what this one has to tell.
+    /// Takes what a member tells, and gives what this one has to tell. A member that is not known to be healthy tells
+    /// only of a later era: an answer counts towards the quorum that should make progress.
     ///
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn answer(&self, from: u16, news: EraNews) -> Result<EraNews, consensus::LogError> {
+    pub async fn answer(&self, from: u16, news: EraNews) -> Result<Option<EraNews>, consensus::LogError> {
         let theirs = news.era;
+        self.0.was_asked.store(true, Ordering::Relaxed);
         self.hear(from, news).await;
         let mut own = self.news()?;
-        if theirs >= own.era {
-            own.start.clear();
+        if theirs < own.era {
+            return Ok(Some(own));
         }
-        Ok(own)
+        own.start.clear();
+        Ok(self.0.healthy_at.lock().is_some_and(|at| at.elapsed() < HEALTHY).then_some(own))
     }
 
     /// What this member has to tell.
@@ -142,8 +158,9 @@ impl Handle {
     }
 
     async fn hear(&self, from: u16, news: EraNews) {
-        if let Ok(call) = Signed::parse(&news.call) {
-            self.0.calls.lock().hear(from, call, clock::now(), Instant::now());
+        match Signed::parse(&news.call) {
+            Ok(call) => self.0.calls.lock().hear(from, call, clock::now(), Instant::now()),
+            Err(_) => self.0.calls.lock().withdraw(from),
         }
         if !news.start.is_empty() {
             self.consider(from, &news.start).await;
@@ -187,17 +204,22 @@ impl Handle {
         }
         let mut looks = Looks::default();
         loop {
-            tokio::select! {
+            let due = beat::next(EVERY);
+            let look = async {
+                sleep_until(due).await;
+                self.look(&mut looks, due.elapsed() > PROMPT / 2).await
+            };
+            let looked = tokio::select! {
                 () = halted(&mut stop) => return,
-                () = sleep_until(beat::next(EVERY)) => {}
-            }
-            if let Err(error) = self.look(&mut looks).await {
+                looked = look => looked,
+            };
+            if let Err(error) = looked {
                 warn!(%error, "whether this node stands still can't be told");
             }
         }
     }
 
-    async fn look(&self, looks: &mut Looks) -> Result<(), Problem> {
+    async fn look(&self, looks: &mut Looks, was_paused: bool) -> Result<(), Problem> {
         let Options { view, ledger, log, witness, consensus, waiting, beginning, .. } = &self.0.options;
         let (now, vouched) = (Instant::now(), witness.vouched());
         let waits = waiting.is_any() || witness.lacks_votes()?;
@@ -207,19 +229,45 @@ impl Handle {
         let called = looks.called.look(vouched, is_called, now).unwrap_or_default();
         let leaderless = looks.leaderless.look(vouched, !is_led, now).unwrap_or_default();
 
+        // The check writes to the disk, so it is made only when somebody needs it.
+        let is_needed = self.0.was_asked.swap(false, Ordering::Relaxed) || still >= ASKS || is_called;
+        let is_healthy = is_needed && !was_paused && self.is_healthy().await;
+        *self.0.healthy_at.lock() = is_healthy.then(Instant::now);
         let in_vain = beginning.as_ref().is_some_and(|beginning| vouched <= first(beginning).sequence);
-        let patience = patience(if in_vain { log.eras_in_vain()? } else { 0 });
-        let can_go_on = ledger.level(view) > Level::FIRST && witness.may_sign() && consensus.has_all();
-        if can_go_on && (still >= patience || called >= FOLLOWS) {
+        let healthy_for = looks.quorum_at.take().filter(|_| is_healthy).map(|at| now - at);
+        let needs_era = looks.stall.needs_era(Look {
+            vouched,
+            is_stalled: still >= ASKS,
+            healthy_for: healthy_for.unwrap_or_default().min(HEALTHY),
+            has_sign: witness.has_sign_of_fork()? || self.0.calls.lock().is_any(now),
+            progress_timeout: consensus.patience(),
+            eras_in_vain: if in_vain { log.eras_in_vain()? } else { 0 },
+        });
+        let had_called = self.0.own.lock().is_some();
+        let follows = is_called && called >= FOLLOWS;
+        let calls = is_healthy && ledger.level(view) > Level::FIRST && (needs_era || follows);
+        if calls {
             self.call(now, still)?;
         } else {
             *self.0.own.lock() = None;
         }
-        if self.0.own.lock().is_some() || still.max(leaderless) >= ASKS {
-            self.tell(self.news()?).await;
+        if calls || had_called || still.max(leaderless) >= ASKS {
+            let prompt = self.tell(self.news()?).await;
+            looks.quorum_at = (is_healthy && prompt + 1 >= view.quorum().q()).then_some(now);
             self.start(now).await?;
         }
         Ok(())
+    }
+
+    /// Whether nothing on this node keeps a quorum with it from making progress.
+    async fn is_healthy(&self) -> bool {
+        let Options { ledger, witness, consensus, has_room, .. } = &self.0.options;
+        let is_responsive = async { ledger.probe().await.is_ok() && consensus.is_healthy().await };
+        witness.may_sign()
+            && consensus.has_all()
+            && !consensus.is_clock_wrong()
+            && has_room()
+            && timeout(PROMPT, is_responsive).await.unwrap_or(false)
     }
 
     /// Calls for the next era.
@@ -233,7 +281,7 @@ impl Handle {
         if own.as_ref().is_some_and(is_fresh) {
             return Ok(());
         }
-        info!(era = number, ?still, "nothing comes about: this node calls for another era of the log");
+        info!(era = number, ?still, "the log is stalled: this node calls for another era");
         let call = Call { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };
         *own = Some((Signed::sign(call, key_id(&identity.verifying_key()), identity), now));
         Ok(())
@@ -269,20 +317,26 @@ impl Handle {
         Ok(())
     }
 
-    /// Tells all others, and hears what they have to tell.
-    async fn tell(&self, news: EraNews) {
+    /// Tells all others, and hears what they have to tell. Returns how many have answered promptly.
+    async fn tell(&self, news: EraNews) -> usize {
         let Options { view, index, members, .. } = &self.0.options;
         let others = (0_u16..).zip(view.members()).map(|(member, _)| member).filter(|member| member != index);
+        let asked = Instant::now();
         let told = others.map(|member| {
             let answer = members.heal(member, news.clone());
-            async move { (member, answer.await) }
+            async move { (member, answer.await, asked.elapsed()) }
         });
-        for (member, answer) in join_all(told).await {
+        let mut prompt = 0;
+        for (member, answer, took) in join_all(told).await {
             match answer {
-                Ok(news) => self.hear(member, news).await,
+                Ok(news) => {
+                    prompt += usize::from(took < PROMPT);
+                    self.hear(member, news).await;
+                }
                 Err(problem) => debug!(member, problem, "a member tells nothing of eras"),
             }
         }
+        prompt
     }
 }
 
@@ -292,6 +346,9 @@ struct Looks {
     own: Standstill,
     called: Standstill,
     leaderless: Standstill,
+    stall: Stall,
+    /// When the last look began, if a healthy quorum answered in it.
+    quorum_at: Option<Instant>,
 }
 
 pub fn describe() {

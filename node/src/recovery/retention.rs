@@ -64,7 +64,10 @@ impl Service {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let mut next = Instant::now();
         loop {
-            let mut dropped = self.drop_due().await;
+            let mut dropped = tokio::select! {
+                () = halted(&mut stop) => return,
+                dropped = Box::pin(self.drop_due()) => dropped,
+            };
             if dropped.is_ok() && next <= Instant::now() {
                 next = Instant::now() + UNDECIDED.min(self.pause());
                 dropped = self.drop_undecided(STEP).await;
@@ -109,21 +112,22 @@ impl Service {
 
     /// Drops all that is due now, one step after the other: what waits for the ledger comes in between.
     pub(crate) async fn drop_due(&self) -> Result<(), Error> {
-        let mut dropped = 0_usize;
+        let (mut dropped, mut pace) = (0_usize, self.ledger.pace());
         let ended = loop {
             match self.ledger.drop_due(self.retention, STEP).await {
                 Ok(step) => {
                     dropped = dropped.saturating_add(step.dropped);
+                    counter!("fairpost_evidence_dropped_total").increment(step.dropped as u64);
                     if !step.more {
                         break Ok(());
                     }
+                    pace.rest().await;
                 }
                 Err(error) => break Err(error),
             }
         };
         if dropped > 0 {
             info!(dropped, "signed bytes were dropped: the time for which they are kept is over");
-            counter!("fairpost_evidence_dropped_total").increment(dropped as u64);
         }
         ended?;
         let (mut next, end) = (self.witness.kept_from()?, self.ledger.kept_from()?);
@@ -135,6 +139,9 @@ impl Service {
                 next = next.saturating_add(1);
             }
             self.witness.drop_signed(&exchanges, next).await?;
+            if next < end {
+                pace.rest().await;
+            }
         }
         Ok(())
     }

@@ -20,9 +20,13 @@ use fairpost_proto::era::{self, Beginning, Call, EraId, LAST, Landmark, Start};
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::view::View;
 
-/// How long something may wait in vain before this node calls for another era, if none was begun in vain. It is longer than going back to an
-/// earlier entry and electing a leader takes.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a stall with a sign of a fork may last before this node calls for another era, if none was begun in vain.
+/// It is longer than going back to an earlier entry and electing a leader takes.
+const PATIENCE: Duration = Duration::from_secs(8);
+/// The same without any sign. It covers forks that leave none, and is longer than elections with backoff take.
+const WITHOUT_SIGN: Duration = Duration::from_secs(120);
+/// How long a call counts. Its author repeats it every few seconds.
+const REPEATED: Duration = Duration::from_secs(10);
 /// How often that doubles.
 const DOUBLINGS: u64 = 6;
 /// For how long nothing may have waited for it to count as the same standstill: a client that gave up asks again.
@@ -58,9 +62,43 @@ impl Standstill {
     }
 }
 
-/// How long this node waits where so many eras have begun in a row in vain.
-pub(super) fn patience(vain: u64) -> Duration {
-    PATIENCE * (1 << vain.min(DOUBLINGS))
+/// What one look at the cluster has found.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Look {
+    /// The last checkpoint.
+    pub(super) vouched: u64,
+    /// Whether something has waited for a while, and no quorum has signed a longer log.
+    pub(super) is_stalled: bool,
+    /// How much of the time since the look before this node was healthy, and a quorum of healthy members answered.
+    pub(super) healthy_for: Duration,
+    /// Whether this node has seen what only a Byzantine leader causes, or another member calls for an era.
+    pub(super) has_sign: bool,
+    /// The progress timeout. Until it is over, the stall may only be a leader that is not replaced yet.
+    pub(super) progress_timeout: Duration,
+    /// How many eras in a row brought no checkpoint.
+    pub(super) eras_in_vain: u64,
+}
+
+/// Tells a stall that needs another era from overload, pauses and outages.
+#[derive(Debug, Default)]
+pub(super) struct Stall {
+    vouched: u64,
+    /// For how long a healthy quorum has made no progress.
+    counted: Duration,
+}
+
+impl Stall {
+    /// Whether this node is to call for another era.
+    pub(super) fn needs_era(&mut self, look: Look) -> bool {
+        if std::mem::replace(&mut self.vouched, look.vouched) != look.vouched || !look.is_stalled {
+            self.counted = Duration::ZERO;
+            return false;
+        }
+        self.counted += look.healthy_for;
+        let with_sign = PATIENCE * (1 << look.eras_in_vain.min(DOUBLINGS));
+        let without = with_sign.max(WITHOUT_SIGN).max(look.progress_timeout * 3);
+        self.counted >= if look.has_sign { with_sign } else { without }
+    }
 }
 
 struct Heard {
@@ -103,9 +141,18 @@ impl Calls {
         }
     }
 
+    /// This member calls no more.
+    pub(super) fn withdraw(&mut self, from: u16) {
+        self.heard.remove(&from);
+    }
+
+    /// Whether another member calls.
+    pub(super) fn is_any(&self, now: Instant) -> bool {
+        self.fresh(now).next().is_some()
+    }
+
     fn fresh(&self, now: Instant) -> impl Iterator<Item = (u16, &Signed<Call>)> {
-        let is_fresh =
-            move |heard: &Heard| now.duration_since(heard.at) <= Duration::from_millis(FRESH.millis());
+        let is_fresh = move |heard: &Heard| now.duration_since(heard.at) <= REPEATED;
         self.heard.iter().filter(move |(_, heard)| is_fresh(heard)).map(|(from, heard)| (*from, &heard.call))
     }
 
@@ -254,7 +301,55 @@ mod tests {
         assert_eq!(look(7, false, 22), Some(12), "its client may ask again");
         assert_eq!(look(8, true, 23), Some(0), "something came about");
         assert_eq!(look(8, false, 29), None, "nothing waits");
-        assert!([0, 1, 6, 7].map(|vain| patience(vain).as_secs()) == [10, 20, 640, 640]);
+    }
+
+    const STALLED: Look = Look {
+        vouched: 0,
+        is_stalled: true,
+        healthy_for: Duration::from_secs(1),
+        has_sign: false,
+        progress_timeout: Duration::from_secs(3),
+        eras_in_vain: 0,
+    };
+
+    /// After how many seconds of a day an era is called for, where each second looks like this.
+    fn era_after(look: impl Fn(u64) -> Look) -> Option<u64> {
+        let mut stall = Stall::default();
+        (1..=86_400).find(|second| stall.needs_era(look(*second)))
+    }
+
+    #[test]
+    fn slowness_and_outages_begin_no_era() {
+        assert_eq!(era_after(|second| Look { vouched: second / 100, ..STALLED }), None, "slow");
+        assert_eq!(
+            era_after(|_| Look { healthy_for: Duration::ZERO, has_sign: true, ..STALLED }),
+            None,
+            "outage"
+        );
+        let recovering = |second| Look {
+            vouched: second / 3600,
+            healthy_for: STALLED.healthy_for * u32::from(second % 3600 > 3500),
+            ..STALLED
+        };
+        assert_eq!(era_after(recovering), None, "hours of outage count for nothing afterwards");
+    }
+
+    #[test]
+    fn a_stalled_healthy_quorum_begins_an_era() {
+        assert_eq!(era_after(|_| STALLED), Some(120));
+        assert_eq!(era_after(|_| Look { progress_timeout: Duration::from_secs(96), ..STALLED }), Some(288));
+        let forked = |eras_in_vain| era_after(|_| Look { has_sign: true, eras_in_vain, ..STALLED });
+        assert_eq!([0, 1, 6, 7].map(forked), [8, 16, 512, 512].map(Some));
+    }
+
+    #[test]
+    fn a_call_can_be_withdrawn() {
+        let (members, mut calls) = (Members::new(), Members::new().calls(0));
+        (1..=2).for_each(|member| members.says(&mut calls, member, 1, landmark(8, 1)));
+        assert!(calls.is_called(members.now));
+        calls.withdraw(1);
+        assert!(!calls.is_called(members.now) && calls.is_any(members.now));
+        assert!(!calls.is_any(members.now + REPEATED * 2), "nor does one count that is not repeated");
     }
 
     #[test]

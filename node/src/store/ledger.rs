@@ -29,6 +29,7 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use super::generation::Generation;
 use super::revocations::{self, Revoked};
 use super::{Column, Database, Durability, Error, Home, Ops, Order, Staging, Takes, packed};
+use crate::host::background::Pace;
 use crate::ledger::{Applied, Block, Exchange, Exchanges, Held, Progress, Standing, State, Tenure};
 
 /// Each exchange as its last round has it.
@@ -239,6 +240,12 @@ impl Ledger {
     /// Sequence of the last entry; 0 before the first.
     pub fn last(&self) -> u64 {
         *self.0.sequence.borrow()
+    }
+
+    /// Paces background work by this ledger's verdicts.
+    pub(crate) fn pace(&self) -> Pace {
+        let ledger = self.clone();
+        Pace::new(move || ledger.state().log.size())
     }
 
     /// Sequence of the last entry that this node has from a snapshot; 0 if there is none. It never applied those.

@@ -10,13 +10,15 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::round::{Acknowledgement, Statement};
+use fairpost_proto::threshold::Share;
 use fairpost_proto::view::View;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use hashlink::LruCache;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{self, sleep_until, timeout};
@@ -49,6 +51,8 @@ const REST: Duration = Duration::from_secs(1);
 const QUEUE: usize = 1024;
 /// How many certificates that are handed over are kept with one sync.
 const BATCH: usize = 64;
+/// How many shares are cached.
+const SIGNED: usize = 2048;
 /// How long after a member did not tell what it holds it is asked again, the first time; each time after that, twice as long.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The longest that it takes until it is asked again.
@@ -92,6 +96,8 @@ pub(super) struct Shared {
     /// The same that the engine reads: for who needs no more than that.
     pub(super) past: Past<Disk>,
     pub(super) share: Box<dyn KeySource + Sync>,
+    /// The latest shares: a client that hedges has several contacts ask for the same one.
+    pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), Share>>,
     pub(super) blame: blame::Handle,
     pub(super) refusals: Refusals,
     /// The last entry all of whose leaves are certified.
@@ -231,6 +237,7 @@ impl Actor {
             engine: Mutex::new(Engine::new(past.clone(), state, incomplete, now)),
             past,
             share: options.share,
+            signed: Mutex::new(LruCache::new(SIGNED)),
             blame: options.blame,
             refusals: Refusals::default(),
             certified: watch::Sender::new(0),

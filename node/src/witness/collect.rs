@@ -5,7 +5,9 @@
 //! Members are asked while the own certificate is still on its way: each answers when it holds its own. What comes is
 //! used once the verdict is certified here, and only if it is for that verdict; a member that had no certificate is asked
 //! once more. Which members are asked first rotates with the entry: so all share the work, and what one entry decided is
-//! asked of the same ones, with one call each. The next one is asked when one fails or its patience runs out. `q` shares are
+//! asked of the same ones, with one call each. The next one is asked when one fails, or takes as long as the certificate
+//! took: on a slow host that is not at once. A member that was overtaken so is asked last for a while. Requests for one
+//! exchange share one collection. `q` shares are
 //! combined without checking each ([`combine`]). If the token is wrong, the wrong shares are thrown away, their authors
 //! blamed, and others asked.
 //!
@@ -26,11 +28,12 @@
 //! (`a_wrong_share_is_found_and_done_without`). Who has sent a wrong share is not asked for the next one while others
 //! answer (`who_sends_wrong_shares_is_asked_last_until_it_is_cleared`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
+use std::thread::available_parallelism;
+use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ExchangeId, Verdict};
@@ -41,19 +44,26 @@ use fairpost_proto::view::View;
 use fairpost_proto::vote::Certificate;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{Instrument as _, debug};
 
 use super::rules::Refusal;
 use super::{Error as WitnessError, Handle as Witness, blame, combine, copies};
+use crate::host::keyed_lock::KeyedLock;
 use crate::host::spans::step;
+use crate::host::turns::off_thread;
 use crate::ledger::{Exchange, Exchanges as _, Standing};
 use crate::members::Members;
 use crate::messages::{Gift, Given, NoShare};
 use crate::store::{self, Ledger, VerifiedToken};
 
-/// How long a member has before the next one is asked as well.
+/// How long a member has before the next one is asked as well, at least and at most.
 pub(super) const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(100);
+const NEXT_MEMBER_AT_LATEST: Duration = Duration::from_secs(1);
+/// For how long a member is asked last whose share came too late to be used.
+const SLOW: Duration = Duration::from_secs(2);
 /// After how many such times, with all asked, the certificate is handed to those that say nothing. Under load some only take longer.
 const SILENCES: usize = 5;
 /// How long it is tried to make a token before this node states that the exchange has none.
@@ -84,9 +94,16 @@ struct Asked {
     early: Vec<Answer>,
     /// Who was asked, and has said that it has nothing to give, or nothing at all, or has given something for another verdict.
     lacking: BTreeSet<u16>,
+    /// Who had given nothing when another was asked in its place.
+    late: BTreeSet<u16>,
 }
 
 impl Asked {
+    /// Who was late, and is not among the authors of these shares.
+    fn overtaken(&self, shares: &combine::Shares) -> impl Iterator<Item = u16> {
+        self.late.iter().copied().filter(|member| !shares.contains_key(member))
+    }
+
     /// Who gives something for another verdict than this may have nothing but an earlier round in its log: it lacks the certificate, too.
     fn hear(&mut self, member: u16, answer: &Given, verdict: Verdict) {
         let lacks = match answer {
@@ -115,6 +132,12 @@ pub struct Collector {
     copies: copies::Handle,
     others: Arc<dyn Members>,
     blame: blame::Handle,
+    /// Held while an exchange's shares are collected.
+    collecting: KeyedLock<ExchangeId>,
+    /// Until when a member is asked last.
+    slow: Arc<Mutex<BTreeMap<u16, Instant>>>,
+    /// Bounds the threads that sign own shares, which would crowd out Raft's.
+    signing: Arc<Semaphore>,
 }
 
 impl Collector {
@@ -126,12 +149,29 @@ impl Collector {
     ) -> Self {
         let (member, ledger, blame) = (witness.member(), witness.ledger().clone(), witness.blame().clone());
         let (view, index) = (Arc::clone(&member.view), member.index);
-        Self { view, index, ledger, witness, combiner, copies, others, blame }
+        let (collecting, slow) = Default::default();
+        let signing = Arc::new(Semaphore::new(available_parallelism().map_or(1, usize::from)));
+        Self { view, index, ledger, witness, combiner, copies, others, blame, collecting, slow, signing }
+    }
+
+    /// Whether the exchange's token is here, though perhaps not verified yet.
+    pub fn has_token(&self, id: &ExchangeId) -> Result<bool, store::Error> {
+        self.ledger.standing(id)?.map_or(Ok(false), |last| self.copies.has(id, last.verdict))
     }
 
     /// Waits until the exchange is certified here, and gives it with its token. Takes as long as it takes: the caller
     /// sets the deadline.
     pub async fn token(&self, id: &ExchangeId) -> Result<(Exchange, VerifiedToken), Error> {
+        self.token_since(id, Instant::now()).await
+    }
+
+    /// The same for a request whose work began at `since`.
+    pub async fn token_since(
+        &self,
+        id: &ExchangeId,
+        since: Instant,
+    ) -> Result<(Exchange, VerifiedToken), Error> {
+        let _collecting = self.collecting.lock(*id).await;
         // Once it has a token an exchange has its verdict, whatever rounds come after.
         if let Some(last) = self.ledger.standing(id)?
             && let Some(token) = self.copies.token(id, last.verdict).await?
@@ -142,7 +182,8 @@ impl Collector {
         let token = match self.copies.token(id, certified.verdict).await? {
             Some(token) => token,
             None => {
-                let token = self.collect(&certified, asked).instrument(step!("shares")).await?;
+                let patience = since.elapsed().clamp(NEXT_MEMBER_AFTER, NEXT_MEMBER_AT_LATEST);
+                let token = self.collect(&certified, asked, patience).instrument(step!("shares")).await?;
                 self.ledger.put_token(id, certified.verdict, &token).await?
             }
         };
@@ -193,7 +234,12 @@ impl Collector {
         self.witness.statement(id, round).await
     }
 
-    async fn collect(&self, certified: &Standing, mut asked: Asked) -> Result<Token, Error> {
+    async fn collect(
+        &self,
+        certified: &Standing,
+        mut asked: Asked,
+        patience: Duration,
+    ) -> Result<Token, Error> {
         let Standing { exchange: id, verdict, .. } = *certified;
         let needed = self.view.quorum().q();
         let mut shares = combine::Shares::new();
@@ -221,13 +267,15 @@ impl Collector {
             if shares.len() >= needed {
                 drop(expected.take());
                 if let Some(token) = self.combine(id, verdict, &mut shares).await? {
+                    let until = Instant::now() + SLOW;
+                    self.slow.lock().extend(asked.overtaken(&shares).map(|member| (member, until)));
                     self.copies.made(&id, verdict, &token);
                     return Ok(token);
                 }
                 expected = Some(self.combiner.expect());
                 continue;
             }
-            match timeout(NEXT_MEMBER_AFTER, asked.under_way.next()).await {
+            match timeout(patience, asked.under_way.next()).await {
                 Ok(Some((member, answer))) => {
                     asked.hear(member, &answer, verdict);
                     match of_verdict(answer, verdict) {
@@ -246,6 +294,9 @@ impl Collector {
                     }
                 }
                 Err(_) => {
+                    if silences == 0 && !asked.waiting.is_empty() {
+                        asked.late.clone_from(&asked.lacking);
+                    }
                     if !self.ask_next(&mut asked, &id) {
                         silences += 1;
                         // Too few may have been left only because the own share was still to come.
@@ -325,7 +376,7 @@ impl Collector {
         }
     }
 
-    /// The other members, beginning with another one for each entry, and at each contact; those that are blamed come last.
+    /// The other members, beginning with another one for each entry, and at each contact; slow and blamed ones come last.
     fn order(&self, id: &ExchangeId) -> Result<Vec<u16>, Error> {
         // What is not decided here yet will be by the next entry.
         let next = || self.ledger.watch().borrow().saturating_add(1);
@@ -334,14 +385,16 @@ impl Collector {
         let start = (entry % u64::from(n)) as u16 + self.index;
         let others = (0..n).map(|step| (start + step) % n).filter(|member| *member != self.index);
         let mut order: Vec<u16> = others.collect();
-        order.sort_by_cached_key(|member| self.blame.is_blamed(*member));
+        let is_slow =
+            |member: &u16| self.slow.lock().get(member).is_some_and(|until| *until > Instant::now());
+        order.sort_by_cached_key(|member| (self.blame.is_blamed(*member), is_slow(member)));
         Ok(order)
     }
 
     fn own(&self, certified: Standing) -> BoxFuture<'static, Answer> {
-        let (witness, index) = (self.witness.clone(), self.index);
+        let (witness, index, signing) = (self.witness.clone(), self.index, Arc::clone(&self.signing));
         Box::pin(async move {
-            let signed = tokio::task::spawn_blocking(move || witness.share(&certified)).await;
+            let signed = off_thread(signing.acquire_owned().await, move || witness.share(&certified)).await;
             let share = match signed {
                 Ok(given) => given
                     .map(|(verdict, share)| (verdict, Gift::Share(share)))

@@ -143,7 +143,12 @@ impl Handle {
     fn sign(&self, exchange: ExchangeId, verdict: Verdict) -> Result<(Verdict, Share), Error> {
         let cluster = self.0.past.member.view.cluster();
         let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no share".into()))?;
-        Ok((verdict, share.sign(&Message::Verdict { cluster, verdict, exchange })))
+        if let Some(signed) = self.0.signed.lock().get(&(exchange, verdict)) {
+            return Ok((verdict, *signed));
+        }
+        let signed = share.sign(&Message::Verdict { cluster, verdict, exchange });
+        self.0.signed.lock().insert((exchange, verdict), signed);
+        Ok((verdict, signed))
     }
 
     /// This server's share of the token over the next view. Whoever asks sees to it that there is one.
@@ -371,6 +376,11 @@ impl Handle {
         let grown = log.size() > vouched.map_or(0, |block| block.log_size);
         let last = Log { size: log.size(), root: log.root() };
         Ok(grown && rules::may_sign_log(facts.log()?, last).is_ok())
+    }
+
+    /// Whether this server has seen, since its last checkpoint, what honest leaders never cause.
+    pub(crate) fn has_sign_of_fork(&self) -> Result<bool, Error> {
+        self.0.engine(|engine| engine.has_sign_of_fork())
     }
 
     pub(crate) fn vouched(&self) -> u64 {

@@ -27,6 +27,7 @@ mod level;
 mod loss;
 mod mails;
 mod operate;
+mod overload;
 mod python;
 mod retention;
 mod revoked;

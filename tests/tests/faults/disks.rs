@@ -150,6 +150,11 @@ scenario!(full_disks_end_no_proofs, async {
     let refused = hasty.redeem(&world.people.recipient, &seal(&world)?).await.unwrap_err();
     ensure!(refused.is_retryable(), "{refused}");
 
+    for node in 0..4 {
+        let era = world.status(node).await.context("no status")?.era;
+        ensure!(era == 0, "full disks have begun an era");
+    }
+
     // Also after a start without any room.
     for node in 0..4 {
         world.cluster.stop(node).await?;

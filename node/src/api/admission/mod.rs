@@ -10,11 +10,13 @@
 //! 1. **Arrival** ([`layer`]), before a request's body is read: so many for each source (an IPv4 address, an IPv6 network
 //!    of 64 bits), so many for all strangers together, and so many for each member and operator, apart from those. Where strangers have
 //!    taken all places, the source with most of them makes room for one with less.
-//! 2. **Beginning**, also before that, and for strangers only: one request of each source at a time. The next begins when
-//!    the one before has been parsed and queued at the gates behind, and everybody else was let in once; later if the source is
-//!    in haste (`refusals`).
+//! 2. **Beginning**, also before that, and for strangers only: a few requests of each source at a time. The next begins
+//!    when one of them has been parsed and queued at the gates behind, and everybody else was let in once.
 //! 3. **Check**, before signatures are verified: as many at once as there are cores, one client's at most on half of them.
 //! 4. **Work**, what a verdict takes afterwards: so many at once for each party, for each source, and for all.
+//!
+//! Requests that need a verdict or a token also pass the [`window`], which sheds load by latency. Under overload they
+//! pass it before the check, so that a refusal costs no signature.
 //!
 //! At all gates but the first, requests wait, and turns go round (`fair`): first among sources, then among a
 //! source's clients. A client is the key that signed, once a signature of it over the same connection has held. Until
@@ -23,7 +25,8 @@
 //! ([`Party`]): it may have made them up.
 //!
 //! What does not fit is refused with `RESOURCE_EXHAUSTED`, `RetryInfo` and the reason `OVERLOADED` (`refusals`). Who has so many
-//! refusals coming, since it does not wait, that there is no place for another loses the connection.
+//! refusals coming, since it does not wait, that there is no place for another loses the connection, unless a
+//! party has proven itself over it: its other requests would be lost.
 //!
 //! # Relies on
 //!
@@ -31,13 +34,13 @@
 //!
 //! # Guarantees
 //!
-//! Nothing here grows without bound. A flood of one client delays another by a turn of each gate, and what a source has done that
-//! does not wait as it is told becomes little (`tests/abuse`).
+//! Nothing here grows without bound. A flood of one client delays another by a turn of each gate (`tests/abuse`).
 
 pub mod layer;
 mod refusals;
 #[cfg(test)]
 mod tests;
+pub(crate) mod window;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -54,6 +57,7 @@ use tonic::{Request, Status};
 
 use self::layer::Arrival;
 use self::refusals::{RETRY, Refusals};
+use self::window::Window;
 use super::error;
 use crate::config::Limits;
 pub use crate::contact::Party;
@@ -66,6 +70,8 @@ const REFUSALS: usize = 4096;
 const REFUSALS_PER_SOURCE: usize = 1024;
 /// How long a request may wait until it begins.
 const BEGIN: Duration = Duration::from_secs(1);
+/// How many requests of one source begin at a time. One at a time, each would wait for the scheduler of a busy host.
+const BEGINNING: usize = 32;
 /// How often a node that stops looks whether it has finished.
 const LOOK: Duration = Duration::from_millis(20);
 /// Members sign shares for each other: how many chunks of them may wait.
@@ -82,7 +88,7 @@ pub(crate) enum Who {
 
 #[derive(Clone)]
 pub(crate) struct Client {
-    source: Source,
+    pub(crate) source: Source,
     connection: Option<Arc<Connection>>,
     arrival: Option<Arrival>,
 }
@@ -123,6 +129,7 @@ pub(crate) type Beginning = Turn<Source, u64>;
 pub(crate) type Working = Turn<Source, Who>;
 
 pub struct Admission {
+    pub(crate) window: Window,
     /// Among a source's connections.
     begins: Turns<Source, u64>,
     checks: Turns<Source, Who>,
@@ -146,8 +153,8 @@ impl Admission {
         let bound = |working: usize, held| Bound { working: working.max(1), held };
         // As many as can have arrived.
         let begins = Bounds {
-            lane: bound(1, limits.requests_per_connection as usize),
-            group: bound(1, source.saturating_mul(2)),
+            lane: bound(BEGINNING, limits.requests_per_connection as usize),
+            group: bound(BEGINNING, source.saturating_mul(2)),
             all: bound(usize::MAX, all.saturating_mul(2)),
         };
         let checks =
@@ -163,6 +170,7 @@ impl Admission {
             all: bound(cores, SHARES.held),
         };
         Arc::new(Self {
+            window: Window::new(all),
             begins: Turns::new(begins),
             checks: Turns::new(checks),
             work: Turns::new(work),
@@ -173,17 +181,10 @@ impl Admission {
         })
     }
 
-    /// Waits until a stranger's request may begin, which is later for a source in haste.
+    /// Waits until a stranger's request may begin.
     pub(crate) async fn begin(&self, client: &Client) -> Result<Beginning, Status> {
         let connection = client.connection.as_ref().map_or(u64::MAX, |connection| connection.number());
-        let turn = tokio::time::timeout(BEGIN, async {
-            let turn = self.begins.take(client.source, connection).await?;
-            let pause = self.refusals.lock().pause(&client.source, (self.clock)());
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
-            }
-            Ok(turn)
-        });
+        let turn = tokio::time::timeout(BEGIN, self.begins.take(client.source, connection));
         match turn.await.unwrap_or(Err(Full::Group)) {
             Ok(turn) => Ok(turn),
             Err(full) => Err(self.refuse(client, Some(Who::Connection(connection)), full).await),
@@ -254,8 +255,8 @@ impl Admission {
         if !refusal.hold.is_zero() {
             match (self.held_back.take(client.source), &client.connection) {
                 (Some(_held), _) => tokio::time::sleep(refusal.hold).await,
-                (None, Some(connection)) => connection.cut(),
-                (None, None) => {}
+                (None, Some(connection)) if !connection.has_proven_any() => connection.cut(),
+                (None, _) => {}
             }
         }
         error::overloaded(what, refusal.retry)
@@ -273,16 +274,17 @@ impl Admission {
 
     /// How many requests of parties wait or are served.
     pub(crate) fn under_way(&self) -> usize {
-        [self.begins.depth(), self.checks.depth(), self.work.depth()]
+        [self.begins.depth(), self.window.depth(), self.checks.depth(), self.work.depth()]
             .iter()
             .map(|(wait, work)| wait + work)
             .sum()
     }
 
     /// How many wait at each gate, and how many are through.
-    pub(crate) fn depths(&self) -> [(&'static str, (usize, usize)); 5] {
+    pub(crate) fn depths(&self) -> [(&'static str, (usize, usize)); 6] {
         [
             ("begins", self.begins.depth()),
+            ("window", self.window.depth()),
             ("checks", self.checks.depth()),
             ("work", self.work.depth()),
             ("shares", self.shares.depth()),

@@ -7,13 +7,15 @@
 //!
 //! - The refusal is held back for as long as it would have been right to wait, and those of one source go out one after the
 //!   other, `STEP` apart. Saying no must not become the work.
-//! - The source's *haste* grows by `STEP`. It wears off as time goes by, a second in a second. What is more than `TOLERANCE`
-//!   makes each of the source's turns to begin come later ([`Refusals::pause`]), and the times that refusals name are longer by
-//!   all of it.
+//! - The source's *haste* grows by `STEP`. It wears off as time goes by, a second in a second. The times that refusals name
+//!   are longer by all of it.
+//!
+//! What the source is served is not slowed. Many clients behind one connection look hasty although each of them waits,
+//! and serving them more slowly would make more refusals, and so keep them hasty.
 //!
 //! # Guarantees
 //!
-//! - Who waits as it is told is never held back, and its source is never slowed
+//! - Who waits as it is told is never held back
 //!   (test `who_waits_as_it_is_told_is_never_slowed`).
 //! - Nobody pays for another source (test `who_does_not_wait_is_slowed_and_nobody_else`).
 //! - However many refusals a source gets, it has no haste left after `MOST` without another
@@ -28,12 +30,8 @@ use std::time::{Duration, Instant};
 pub(super) const RETRY: Duration = Duration::from_millis(200);
 /// How much a hasty request adds to its source's haste.
 const STEP: Duration = Duration::from_millis(5);
-/// Haste that slows nobody: programs that send much at once, and do wait each time, meet their own refusals.
-const TOLERANCE: Duration = Duration::from_millis(500);
 /// The most haste that a source has.
 const MOST: Duration = Duration::from_secs(4);
-/// How much later a source with the most haste gets each turn.
-const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
@@ -66,12 +64,6 @@ impl<S: Copy + Eq + Hash, W: Eq + Hash> Refusals<S, W> {
         let until = now + hold + retry;
         remember(&mut self.told, self.most, client, until, now);
         Refusal { hold, retry }
-    }
-
-    /// How much later a source's next turn to begin should come.
-    pub(crate) fn pause(&self, source: &S, now: Instant) -> Duration {
-        let slows = self.haste(source, now).saturating_sub(TOLERANCE);
-        PAUSE.mul_f64(slows.div_duration_f64(MOST - TOLERANCE).min(1.0))
     }
 
     fn haste(&self, source: &S, now: Instant) -> Duration {
@@ -116,7 +108,6 @@ mod tests {
         for _ in 0..1000 {
             let refusal = refusals.refuse(1, 1, now);
             assert_eq!(refusal, Refusal { hold: Duration::ZERO, retry: RETRY });
-            assert_eq!(refusals.pause(&1, now), Duration::ZERO);
             now += refusal.retry;
         }
     }
@@ -132,18 +123,15 @@ mod tests {
         let holds: Vec<_> = (2..=100).map(|_| refusals.refuse(1, 1, now).hold).collect();
         assert_eq!(holds[0], RETRY);
         assert_eq!(holds[97..], [millis(495), millis(500)], "one after the other, so long apart");
-        assert_eq!(refusals.pause(&1, now), Duration::ZERO, "that much is borne");
 
         for _ in 0..350 {
             refusals.refuse(1, 1, now);
         }
-        assert_eq!(refusals.pause(&1, now), PAUSE / 2);
         assert_eq!(refusals.refuse(1, 1, now).retry, RETRY + millis(450 * 5 + 5), "it names a longer time");
         // Another client of the same source has its first refusal at once, and is told of the wait that there is.
         let other = refusals.refuse(1, 2, now);
         assert!(other.hold.is_zero() && other.retry > millis(2000), "{other:?}");
         assert_eq!(refusals.refuse(2, 1, now), Refusal { hold: Duration::ZERO, retry: RETRY });
-        assert_eq!(refusals.pause(&2, now), Duration::ZERO);
     }
 
     #[test]
@@ -152,10 +140,6 @@ mod tests {
         let now = Instant::now();
         let holds: Vec<_> = (0..10_000).map(|_| refusals.refuse(1, 1, now).hold).collect();
         assert_eq!(holds.iter().max(), Some(&MOST));
-        let pauses = [0, 1750, 3000, 3500, 4000].map(|after| refusals.pause(&1, now + millis(after)));
-        assert_eq!(pauses[..2], [PAUSE, PAUSE / 2]);
-        assert!(pauses[2] > Duration::ZERO && pauses[2] < PAUSE / 6, "{pauses:?}");
-        assert_eq!(pauses[3..], [Duration::ZERO; 2]);
         // The last one was told to wait until all of it is over.
         let after = refusals.refuse(1, 1, now + MOST + RETRY + MOST);
         assert_eq!(after, Refusal { hold: Duration::ZERO, retry: RETRY });

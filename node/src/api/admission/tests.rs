@@ -172,7 +172,9 @@ async fn a_member_that_gives_up_has_its_turn_for_as_long_as_its_thread_works() {
 #[tokio::test]
 async fn who_waits_long_to_begin_is_told_to_come_again() {
     let admission = at_once(&Limits::default());
-    let _begun = admission.begin(&client(1)).await.unwrap();
+    let first = client(1);
+    let _begun =
+        futures::future::try_join_all((0..BEGINNING).map(|_| admission.begin(&first))).await.unwrap();
     let other = client(1);
     let begins = tokio::time::timeout(Duration::from_secs(30), admission.begin(&other));
     let refused = begins.await.expect("it waits on").err().unwrap();
@@ -196,6 +198,17 @@ async fn so_many_refusals_are_held_back_and_no_more() {
     hurry(&admission, last.source);
     assert!(admission.overloaded(&last, None, "too many").now_or_never().is_some());
     assert!(last.connection.as_ref().unwrap().is_cut());
+    let proven = client(0);
+    proven.connection.as_ref().unwrap().prove(KeyId::new([1; 32]));
+    assert!(admission.overloaded(&proven, None, "too many").now_or_never().is_some());
+    assert!(!proven.connection.as_ref().unwrap().is_cut());
+}
+
+#[tokio::test]
+async fn refusals_do_not_slow_what_a_source_begins() {
+    let (admission, client) = (at_once(&Limits::default()), client(1));
+    hurry(&admission, client.source);
+    assert!(admission.begin(&client).now_or_never().is_some_and(|begun| begun.is_ok()));
 }
 
 /// Requests that all come from one source, over several connections, and how far they are at a gate.
@@ -243,9 +256,9 @@ async fn a_flood_delays_others_by_one_turn() {
     }
     let flooder = client(1);
     let mut beginning: Vec<_> = (0..FLOOD.1).map(|_| admission.begin(&flooder).boxed()).collect();
-    // Its requests begin one after the other; those that have not yet begun are in nobody's way.
+    // Its requests begin a few at a time; those that have not yet begun are in nobody's way.
     let begun: Vec<_> = beginning.iter_mut().filter_map(|begins| begins.now_or_never()).collect();
-    assert_eq!(begun.len(), 1);
+    assert_eq!(begun.len(), BEGINNING);
     let other = client(2);
     for _ in 0..100 {
         assert!(admission.begin(&other).now_or_never().is_some_and(|begun| begun.is_ok()));

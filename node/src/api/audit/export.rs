@@ -1,6 +1,7 @@
 //! The evidence log as a stream: read piece by piece, each when the one before it was taken.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fairpost_api::tls::Place;
 use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
@@ -15,12 +16,16 @@ use tonic::Status;
 use super::{Source, replaced};
 use crate::api::error::{self, internal};
 use crate::history::{entry_of, kept_of};
+use crate::host::background::Pace;
 use crate::host::halt::halted;
 use crate::ledger::Block;
 use crate::witness::tally::Tally;
 
 /// How many bytes are read and sent together, about: at most a record more.
 pub(in crate::api) const PIECE: usize = 256 * 1024;
+
+/// Far less than clients wait for a piece.
+const LONGEST_REST: Duration = Duration::from_millis(500);
 
 pub(super) struct Export {
     source: Source,
@@ -166,6 +171,15 @@ pub(in crate::api) fn stream(
         }
     })
     .boxed()
+}
+
+/// The same pieces, with rests between them while the cluster makes new verdicts.
+pub(super) fn paced<T: Send + 'static>(pieces: BoxStream<'static, T>, pace: Pace) -> BoxStream<'static, T> {
+    let next = async |(mut pieces, mut pace): (BoxStream<'static, T>, Pace)| {
+        pace.rest().await;
+        Some((pieces.next().await?, (pieces, pace)))
+    };
+    stream::unfold((pieces, pace.resting_at_most(LONGEST_REST)), next).boxed()
 }
 
 fn stops() -> Status {

@@ -127,11 +127,11 @@ impl Audit for AuditService {
         if let Some(epoch) = epoch.filter(is_past) {
             let history = self.history.clone();
             let export = spawn_blocking(move || past::PastExport::begin(history, epoch, &asked)).await;
-            return Ok(Response::new(export::stream(
-                export.map_err(error::internal)??,
-                place,
-                self.halted.clone(),
-            )));
+            let pieces = export::stream(export.map_err(error::internal)??, place, self.halted.clone());
+            return Ok(Response::new(match self.engines.newest() {
+                Some(engine) => export::paced(pieces, engine.contact.ledger.pace()),
+                None => pieces,
+            }));
         }
         let engine = self.engines.of(&request)?;
         let (source, halted) = (engine.audit.clone(), engine.member.halted.clone());
@@ -141,7 +141,7 @@ impl Audit for AuditService {
         }
         let begin = spawn_blocking(move || export::Export::begin(source, &asked));
         let export = begin.await.map_err(error::internal)??;
-        Ok(Response::new(export::stream(export, place, halted)))
+        Ok(Response::new(export::paced(export::stream(export, place, halted), engine.contact.ledger.pace())))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::ceremony::Paths;
 use crate::consensus::{self, Electorate, purge, sequencer};
 use crate::contact::Contact;
 use crate::contact::leader_probes::{self, Trials};
+use crate::contact::progress::Timers;
 use crate::epochs::known::{Begun, Files};
 use crate::host::clock;
 use crate::keys::{Held, KeySource};
@@ -28,6 +29,7 @@ use crate::recovery::{era, fork, healing, retention};
 use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::seen::Unvoted;
+use crate::store::Takes;
 use crate::witness::collect::Collector;
 use crate::witness::records::SigningState;
 use crate::witness::{self, Signs, blame, combine, copies, rounds};
@@ -116,6 +118,7 @@ pub(super) async fn start(
         blame: witness.blame().clone(),
     };
     tasks.spawn(heads.clone().show(index, Arc::clone(&members)));
+    let space = disks.space.clone();
     let healing = healing::Handle::new(healing::Options {
         view,
         index,
@@ -126,6 +129,7 @@ pub(super) async fn start(
         consensus: raft,
         members,
         waiting: contact.waiting.clone(),
+        has_room: Box::new(move || space.takes() == Takes::All),
         beginning: era,
         begins: signals.begins_era.clone(),
     });
@@ -253,6 +257,7 @@ fn start_contact(
         collector: collector.clone(),
         rounds: stuck,
         trials: Trials::default(),
+        timers: Timers::default(),
         drain: host.drain.clone(),
         space: disks.space.clone(),
         waiting: Waiting::default(),

@@ -84,7 +84,7 @@ pub(super) fn start(
     let exchange = ExchangeService::new(
         contact.clone(),
         Arc::clone(&host.admission),
-        Watchers::new(contact.clone(), &config.limits, tasks.halted()),
+        Watchers::new(contact.clone(), &host.admission, &config.limits, tasks.halted()),
         Arc::clone(&host.succession.identity),
         Duration::from_millis(config.limits.request_millis),
     );

@@ -61,6 +61,11 @@ struct Inner {
 pub struct Handle(Arc<Inner>);
 
 impl Handle {
+    /// Whether a token for this verdict is here, checked or not.
+    pub fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
+        Ok(self.0.pending.has(exchange, verdict) || self.0.ledger.token(exchange, verdict)?.is_some())
+    }
+
     /// The token for this verdict, if it is here: checked now, if it was not yet.
     pub async fn token(
         &self,

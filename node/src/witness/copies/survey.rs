@@ -7,15 +7,16 @@
 //! whoever was to make it died, they make it, one member after the other. Members of a version that does not know the call give their tokens, or
 //! shares, as they do to anybody who collects them. Certificates are asked for as if somebody waited for them.
 //!
+//! All of it goes in small steps, with rests between them while the cluster makes new verdicts.
+//!
 //! What can't be had now is tried again, after pauses that grow: others may be away.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::ids::ExchangeId;
 use futures::future::join_all;
-use futures::stream::{self, StreamExt as _};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep_until, timeout};
 use tracing::{info, warn};
@@ -39,8 +40,8 @@ const ENTRIES: u64 = 256;
 const KEPT: usize = 64 * 1024;
 /// For how many of them something is done at a time.
 const AT_ONCE: usize = 8 * TOKENS;
-/// How many are certified, or have their tokens made, side by side.
-const SIDE_BY_SIDE: usize = 64;
+/// How many are asked for, certified, or have their tokens made in one step.
+const STEP: usize = 32;
 /// How long that may take for one, and for all.
 const TRY: Duration = Duration::from_secs(3);
 const TRY_ALL: Duration = Duration::from_secs(10);
@@ -150,6 +151,7 @@ impl Survey {
             return Ok(());
         }
         let settled = self.last.pop_front().unwrap_or_default().min(end);
+        let mut pace = self.inner.ledger.pace();
         while self.next <= settled && self.lacking.len() < KEPT {
             let end = settled.min(self.next + ENTRIES - 1);
             let (inner, witness, next) = (Arc::clone(&self.inner), self.witness.clone(), self.next);
@@ -161,41 +163,48 @@ impl Survey {
                 |sequence| Lacking { sequence, since: now, due: now + EVERY, pause: EVERY, comes: false };
             self.lacking.extend(found?.into_iter().map(|(sequence, exchange)| (exchange, new(sequence))));
             self.next = end + 1;
+            if self.next <= settled {
+                pace.rest().await;
+            }
         }
         Ok(())
     }
 
     async fn get(&mut self) -> Result<(), Error> {
-        let now = Instant::now();
-        let due = self.lacking.iter().filter(|(_, lacking)| lacking.due <= now);
-        let due: Vec<ExchangeId> = due.map(|(exchange, _)| *exchange).take(AT_ONCE).collect();
-        let tokens = self.sort(&due)?.into_iter().filter(|(_, lack)| *lack == Lack::Token);
-        let tokens: Vec<ExchangeId> = tokens.map(|(exchange, _)| exchange).collect();
-        for some in tokens.chunks(TOKENS) {
-            self.ask(some).await?;
+        let began = Instant::now();
+        let due = self.lacking.iter().filter(|(_, lacking)| lacking.due <= began);
+        // Members begin with different ones, so that no token is made twice.
+        let mut due: Vec<_> =
+            due.map(|(exchange, lacking)| (self.rank(lacking), lacking.due, *exchange)).collect();
+        due.sort_unstable();
+        let due: Vec<ExchangeId> = due.into_iter().map(|(_, _, exchange)| exchange).take(AT_ONCE).collect();
+        let (mut pace, mut absent) = (self.inner.ledger.pace(), BTreeSet::new());
+        // What is not reached comes first the next time.
+        for step in due.chunks(STEP).take_while(|_| began.elapsed() < TRY_ALL) {
+            self.step(step, &mut absent).await?;
+            pace.rest().await;
         }
-        let left = self.sort(&due)?;
-        let left = left.into_iter().filter(|(exchange, lack)| match lack {
-            Lack::Certificate => true,
-            Lack::Token => self.is_its_turn(exchange),
-            Lack::Nothing | Lack::Check => false,
+        Ok(())
+    }
+
+    async fn step(&mut self, due: &[ExchangeId], absent: &mut BTreeSet<u16>) -> Result<(), Error> {
+        let tokens = self.sort(due)?.into_iter().filter(|(_, lack)| *lack == Lack::Token);
+        let tokens: Vec<ExchangeId> = tokens.map(|(exchange, _)| exchange).collect();
+        if !tokens.is_empty() {
+            self.ask(&tokens, absent).await?;
+        }
+        let left = self.sort(due)?;
+        let (witness, collector) = (&self.witness, &self.collector);
+        let tries = left.iter().map(async |(exchange, lack)| match lack {
+            Lack::Certificate => drop(timeout(TRY, witness.certified(exchange)).await),
+            Lack::Token if self.is_its_turn(exchange) => drop(timeout(TRY, collector.token(exchange)).await),
+            Lack::Token | Lack::Nothing | Lack::Check => {}
         });
-        let left: Vec<(ExchangeId, Lack)> = left.collect();
-        let trying = stream::iter(left).for_each_concurrent(SIDE_BY_SIDE, |(exchange, lack)| {
-            let (witness, collector) = (self.witness.clone(), self.collector.clone());
-            async move {
-                if lack == Lack::Certificate {
-                    let _ = timeout(TRY, witness.certified(&exchange)).await;
-                } else {
-                    let _ = timeout(TRY, collector.token(&exchange)).await;
-                }
-            }
-        });
+        join_all(tries.collect::<Vec<_>>()).await;
         // What was not done, for whatever reason, is tried again.
-        let _ = timeout(TRY_ALL, trying).await;
-        self.sort(&due)?;
+        self.sort(due)?;
         for exchange in due {
-            if let Some(lacking) = self.lacking.get_mut(&exchange) {
+            if let Some(lacking) = self.lacking.get_mut(exchange) {
                 lacking.due = Instant::now() + lacking.pause;
                 lacking.pause = (lacking.pause * 2).min(LONGEST);
             }
@@ -218,17 +227,19 @@ impl Survey {
         Ok(all)
     }
 
-    async fn ask(&self, exchanges: &[ExchangeId]) -> Result<(), Error> {
-        let others = (0..self.inner.view.quorum().n() as u16).filter(|member| *member != self.index);
-        let asked = others.map(|member| {
-            let answer = self.members.tokens(member, exchanges.to_vec());
-            async move { (member, answer.await) }
-        });
+    /// Asks all others for these tokens. Adds those that don't answer to `absent`, which are not asked.
+    async fn ask(&self, exchanges: &[ExchangeId], absent: &mut BTreeSet<u16>) -> Result<(), Error> {
+        let members = 0..self.inner.view.quorum().n() as u16;
+        let asked =
+            members.filter(|member| *member != self.index && !absent.contains(member)).map(|member| {
+                let answer = self.members.tokens(member, exchanges.to_vec());
+                async move { (member, answer.await) }
+            });
         let handle = super::Handle(Arc::clone(&self.inner));
         for (member, answer) in join_all(asked).await {
-            // Who is away is asked again.
-            if let Ok(copies) = answer {
-                handle.take_in(member, copies)?;
+            match answer {
+                Ok(copies) => handle.take_in(member, copies)?,
+                Err(_) => drop(absent.insert(member)),
             }
         }
         Ok(())
@@ -236,11 +247,13 @@ impl Survey {
 
     /// Whether it is this member's turn to make the token: the first one's is at once, another one's for each entry.
     fn is_its_turn(&self, exchange: &ExchangeId) -> bool {
+        self.lacking.get(exchange).is_some_and(|lacking| lacking.since.elapsed() >= TURN * self.rank(lacking))
+    }
+
+    /// How many members have their turn before this one.
+    fn rank(&self, lacking: &Lacking) -> u32 {
         let n = self.inner.view.quorum().n() as u64;
-        self.lacking.get(exchange).is_some_and(|lacking| {
-            let rank = (u64::from(self.index) + n - lacking.sequence % n) % n;
-            lacking.since.elapsed() >= TURN * u32::try_from(rank).unwrap_or_default()
-        })
+        ((u64::from(self.index) + n - lacking.sequence % n) % n) as u32
     }
 
     /// Writes down up to where nothing is missing.

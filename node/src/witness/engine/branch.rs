@@ -160,6 +160,13 @@ impl<F: Facts> Engine<F> {
         Ok(direction)
     }
 
+    pub(crate) fn has_sign_of_fork(&self) -> Result<bool, F::Error> {
+        let facts = &self.past.facts;
+        Ok(facts.beyond() > facts.last()
+            || facts.left_in_vain()? > 0
+            || !self.others.differing(self.vouched()).is_empty())
+    }
+
     /// A member that was asked has answered, or not in time: whether it has what this one can't have behind the entry `last`.
     pub(crate) fn hear_parted(&mut self, member: u16, last: u64, is_parted: bool) {
         self.others.asked = self.others.asked.saturating_sub(1);

@@ -197,3 +197,16 @@ async fn what_too_few_vote_for_takes_no_more_memory_than_it_may_and_is_completed
     assert_eq!(verdict, Verdict::Released);
     assert_eq!(cluster.token(0, &old).await.unwrap(), Verdict::Refused, "dropped, and taken up again");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_requests_share_one_collection() {
+    let cluster = Cluster::start().await;
+    let exchange = cluster.order(1, Verdict::Released).await;
+    cluster.voted(0).await;
+    for token in futures::future::join_all((0..20).map(|_| cluster.token(0, &exchange))).await {
+        assert_eq!(token.unwrap(), Verdict::Released);
+    }
+    // A member that had no certificate yet is asked twice.
+    let asked = cluster.net.asked.lock().iter().filter(|(by, ..)| *by == 0).count();
+    assert!(asked <= 2 * (MEMBERS - 1), "{asked} shares were asked for");
+}

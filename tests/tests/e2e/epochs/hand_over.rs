@@ -14,7 +14,6 @@ use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::stage::{demand, patient};
 use fairpost_tests::{Cluster, People, Settings, eventually, mail, member_channel, open, prove, run};
-use futures::stream::{self, StreamExt as _};
 use tonic::Code;
 
 use super::{HOUR, launched};
@@ -115,7 +114,7 @@ async fn no_mail_is_decided_on_both_sides() {
     });
     let released = released.await.unwrap();
     let seal = || people.seal_for(&first, Protocol::Cmp1, HOUR).unwrap();
-    let mut open: Vec<SealedMail> = (0..75).map(|_| seal()).collect();
+    let mut open: Vec<SealedMail> = (0..120).map(|_| seal()).collect();
     let (mut early, mut late) = (seal(), seal());
     client(&old, 0).withdraw(&people.sender, &early).await.unwrap();
     let (new, from) = launched(&old, &["n1", "n2", "n3", "n4"]).await;
@@ -130,7 +129,7 @@ async fn no_mail_is_decided_on_both_sides() {
     let races = open.iter().zip(0..).map(|(sealed, place)| {
         let (people, clients) = (&people, &clients);
         Box::pin(async move {
-            after(40 * place).await;
+            after(25 * place).await;
             race(people, clients, sealed).await
         })
     });
@@ -139,8 +138,7 @@ async fn no_mail_is_decided_on_both_sides() {
         old.kill(2).unwrap();
         old.launch(2).unwrap();
     };
-    // A few at a time: hundreds who ask all servers again and again would leave a slow machine no time for Raft.
-    let (verdicts, ()) = tokio::join!(stream::iter(races).buffered(3).collect::<Vec<_>>(), crash);
+    let (verdicts, ()) = tokio::join!(futures::future::join_all(races), crash);
     new.handed_over(&[]).await.unwrap();
     let last = race(&people, &clients, &late).await;
     let mut epochs = BTreeSet::new();

@@ -7,13 +7,14 @@ use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::entry::Command;
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_tests::rogue::{Branch, Order, Reign, decided};
 use fairpost_tests::{Settings, eventually, mail, open, prove};
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use tokio::sync::mpsc;
 
 use super::{Stage, told};
+use crate::overload::crowd;
 
 fn is_about(command: &Command, exchange: ExchangeId) -> bool {
     let Command::Party(demand) = command else { return false };
@@ -49,8 +50,8 @@ async fn lead(
 }
 
 /// The mail that the leader censors opens all the same, and nobody follows that leader any more. Were it not replaced, the client would
-/// ask until its deadline, and get nothing.
-async fn censored_until_replaced() {
+/// ask until its deadline, and get nothing. So many other pairs of people keep the contact busy meanwhile.
+async fn censored_until_replaced(busy: usize) {
     let stage = Stage::usurped(Settings::default()).await;
     let orders = stage.rogue.take_orders().await;
     let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
@@ -75,7 +76,18 @@ async fn censored_until_replaced() {
             let opened = open(&stage.client(*node), &stage.people, &mut other).await;
             assert_eq!(opened.unwrap(), mail());
         }
-        let opened = open(&stage.client(contact), &stage.people, &mut censored).await;
+        let (crowd, client) = (crowd(&stage.cluster, busy), stage.client(contact));
+        let load = join_all(crowd.iter().map(async |people| {
+            loop {
+                let mail = people.seal(&stage.cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
+                client.redeem(&people.recipient, &mail).await.unwrap();
+            }
+        }));
+        let own = stage.client(contact);
+        let opened = tokio::select! {
+            opened = open(&own, &stage.people, &mut censored) => opened,
+            _ = load, if busy > 0 => unreachable!("the load does not end"),
+        };
         assert_eq!(
             opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(contact))),
             mail()
@@ -98,5 +110,10 @@ async fn censored_until_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_censors_one_exchange_is_replaced() {
-    told(censored_until_replaced).await;
+    told(async || censored_until_replaced(0).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_censoring_leader_is_replaced_under_overload() {
+    told(async || censored_until_replaced(150).await).await;
 }

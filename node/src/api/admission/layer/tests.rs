@@ -357,21 +357,6 @@ async fn who_is_refused_takes_nobodys_place() {
 }
 
 #[tokio::test]
-async fn who_does_not_wait_begins_later_and_nobody_else() {
-    let limits = Limits { requests_per_connection: 1, request_millis: 60_000, ..Limits::default() };
-    let tried = Tried::new(true, &limits);
-    let (connection, other) = (Connection::new(), Connection::new());
-    hurry(&tried.arrivals.0.admission, IpAddr::from([192, 0, 2, 1]).into());
-    let began = Instant::now();
-    let mut slowed = Box::pin(tried.ask("slowed", 1, &connection));
-    assert!(slowed.as_mut().now_or_never().is_none());
-    tried.ask("other", 2, &other).await;
-    assert_eq!(tried.begun(), ["other"]);
-    slowed.await;
-    assert!(began.elapsed() >= Duration::from_millis(50), "{:?}", began.elapsed());
-}
-
-#[tokio::test]
 async fn what_does_not_fit_is_refused_with_the_time_to_come_again() {
     let limits = Limits { requests_per_source: 1, ..Limits::default() };
     let tried = Tried::new(false, &limits);

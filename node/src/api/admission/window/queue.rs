@@ -1,0 +1,191 @@
+//! Who is admitted, who waits, and who is shed and for how long. Pure: the time is passed in.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
+use std::time::{Duration, Instant};
+
+use hashlink::LruCache;
+
+use super::size::{FLOOR, Size};
+
+/// The queue holds as many requests as are served in this time.
+const QUEUE_TIME: Duration = Duration::from_millis(500);
+/// The shortest and the longest retry delay. The SDK gives a call 30 s.
+pub(super) const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(15));
+/// So many shed requests are told to return for each one that is served: a client tries all members.
+const RETURNS: u32 = 4;
+/// How many shed requests are remembered, and for how long after they were due.
+const REMEMBERED: (usize, Duration) = (1 << 15, Duration::from_secs(120));
+
+/// What is known of a request that asks for admission.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Request<S> {
+    pub(super) source: S,
+    /// The same for a request and its retries.
+    pub(super) key: u64,
+    pub(super) is_urgent: bool,
+}
+
+struct Waiter<S> {
+    ticket: u64,
+    request: Request<S>,
+    /// Since when it has tried, with its earlier attempts.
+    since: Instant,
+}
+
+/// A request that was shed.
+#[derive(Clone, Copy)]
+struct Shed {
+    since: Instant,
+    /// When it may return.
+    due: Instant,
+}
+
+/// Of one source, so many are in progress, and so many wait.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Load {
+    in_progress: usize,
+    waiting: usize,
+}
+
+pub(super) struct Queue<S> {
+    pub(super) size: Size,
+    /// By a number that grows with each admission.
+    in_progress: BTreeMap<u64, (S, Instant)>,
+    waiting: Vec<Waiter<S>>,
+    loads: HashMap<S, Load>,
+    shed: LruCache<u64, Shed>,
+    /// When the request that was shed last is to return.
+    last_due: Instant,
+    next: u64,
+}
+
+impl<S: Copy + Eq + Hash> Queue<S> {
+    pub(super) fn new(most: usize, now: Instant) -> Self {
+        Self {
+            size: Size::new(most, now),
+            in_progress: BTreeMap::new(),
+            waiting: Vec::new(),
+            loads: HashMap::new(),
+            shed: LruCache::new(REMEMBERED.0),
+            last_due: now,
+            next: 0,
+        }
+    }
+
+    /// How many wait, and how many are in progress.
+    pub(super) fn depth(&self) -> (usize, usize) {
+        (self.waiting.len(), self.in_progress.len())
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.in_progress.len() >= self.size.get() || !self.waiting.is_empty()
+    }
+
+    /// Admits a request if that keeps nobody waiting. Returns the number for [`Self::finish`].
+    pub(super) fn try_admit(&mut self, source: S, now: Instant) -> Option<u64> {
+        self.observe(now);
+        (!self.is_full()).then(|| self.admit(source, now))
+    }
+
+    /// Queues a request. Returns its ticket, and the ticket that has to be [shed](Self::shed) now, if any: that may be
+    /// the same.
+    pub(super) fn push(&mut self, request: Request<S>, now: Instant) -> (u64, Option<u64>) {
+        // Who returns too early has no seniority this time.
+        let shed =
+            self.shed.peek(&request.key).filter(|shed| (shed.due..shed.due + REMEMBERED.1).contains(&now));
+        let (since, ticket) = (shed.map_or(now, |shed| shed.since), self.number());
+        self.waiting.push(Waiter { ticket, request, since });
+        self.change(request.source, |load| load.waiting += 1);
+        let room = (QUEUE_TIME.div_duration_f64(self.size.interval()) as usize).max(FLOOR);
+        if self.waiting.len() <= room {
+            return (ticket, None);
+        }
+        let last = self
+            .waiting
+            .iter()
+            .max_by_key(|waiter| self.rank(waiter, |load| load.in_progress + load.waiting));
+        (ticket, last.map(|waiter| waiter.ticket))
+    }
+
+    /// Admits the next request that waits, if there is room. Returns its ticket, and the number for [`Self::finish`].
+    pub(super) fn pop(&mut self, now: Instant) -> Option<(u64, u64)> {
+        // Urgent requests have places beyond the window, or they would wait behind exchanges that are stuck.
+        let has_room = |places: usize| self.in_progress.len() < places;
+        let (for_all, for_urgent) = (has_room(self.size.get()), has_room(self.size.get() * 2));
+        let fitting = self.waiting.iter().filter(|waiter| for_all || for_urgent && waiter.request.is_urgent);
+        let ticket = fitting.min_by_key(|waiter| self.rank(waiter, |load| load.in_progress))?.ticket;
+        let request = self.remove(ticket)?.request;
+        self.shed.remove(&request.key);
+        Some((ticket, self.admit(request.source, now)))
+    }
+
+    /// Takes a request out of the queue, and remembers how long it has tried. Returns when it should retry: `jitter`
+    /// times as late as its turn among those that were shed.
+    pub(super) fn shed(&mut self, ticket: u64, jitter: f64, now: Instant) -> Option<Duration> {
+        let Waiter { request, since, .. } = self.remove(ticket)?;
+        self.last_due = (self.last_due.max(now) + self.size.interval() / RETURNS).min(now + RETRY.1);
+        let retry = if request.is_urgent { RETRY.0 } else { self.retry(now) }.mul_f64(jitter);
+        let known = self.shed.peek(&request.key).filter(|shed| now < shed.due + REMEMBERED.1);
+        let since = known.map_or(since, |shed| shed.since);
+        self.shed.insert(request.key, Shed { since, due: now + retry });
+        Some(retry)
+    }
+
+    /// The present retry delay, without jitter.
+    pub(super) fn retry(&self, now: Instant) -> Duration {
+        self.last_due.saturating_duration_since(now).max(RETRY.0)
+    }
+
+    /// A request is no longer in progress. `has_verdict` says whether it has brought a new one about.
+    pub(super) fn finish(&mut self, number: u64, has_verdict: bool, now: Instant) {
+        self.observe(now);
+        let Some((source, began)) = self.in_progress.remove(&number) else { return };
+        self.change(source, |load| load.in_progress -= 1);
+        let latency = now.saturating_duration_since(began);
+        // A quick failure says nothing of how long a verdict takes.
+        if has_verdict || latency > self.size.target() {
+            self.size.record(latency);
+        }
+    }
+
+    /// The lowest goes first: sources by their load, then urgent requests, then those that have tried longest.
+    fn rank(&self, waiter: &Waiter<S>, load: impl Fn(&Load) -> usize) -> impl Ord {
+        let load = self.loads.get(&waiter.request.source).map_or(0, load);
+        (load, Reverse(waiter.request.is_urgent), waiter.since, waiter.ticket)
+    }
+
+    fn admit(&mut self, source: S, now: Instant) -> u64 {
+        let number = self.number();
+        self.in_progress.insert(number, (source, now));
+        self.change(source, |load| load.in_progress += 1);
+        number
+    }
+
+    fn remove(&mut self, ticket: u64) -> Option<Waiter<S>> {
+        let place = self.waiting.iter().rposition(|waiter| waiter.ticket == ticket)?;
+        let waiter = self.waiting.swap_remove(place);
+        self.change(waiter.request.source, |load| load.waiting -= 1);
+        Some(waiter)
+    }
+
+    fn observe(&mut self, now: Instant) {
+        let oldest =
+            self.in_progress.first_key_value().map(|(_, (_, began))| now.saturating_duration_since(*began));
+        self.size.observe(self.in_progress.len(), oldest.unwrap_or_default(), now);
+    }
+
+    fn change(&mut self, source: S, change: impl FnOnce(&mut Load)) {
+        let load = self.loads.entry(source).or_default();
+        change(load);
+        if *load == Load::default() {
+            self.loads.remove(&source);
+        }
+    }
+
+    const fn number(&mut self) -> u64 {
+        self.next += 1;
+        self.next
+    }
+}

@@ -1,0 +1,68 @@
+//! One asynchronous lock for each key, which exists only while somebody holds it or waits for it.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::OwnedMutexGuard;
+
+type Lock = Arc<tokio::sync::Mutex<()>>;
+
+/// Clones are the same. With each lock stands how many hold it or wait for it.
+#[derive(Clone)]
+pub(crate) struct KeyedLock<K>(Arc<Mutex<HashMap<K, (Lock, usize)>>>);
+
+pub(crate) struct Guard<K: Copy + Eq + Hash> {
+    locks: KeyedLock<K>,
+    key: K,
+    held: Option<OwnedMutexGuard<()>>,
+}
+
+impl<K> Default for KeyedLock<K> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<K: Copy + Eq + Hash> KeyedLock<K> {
+    pub(crate) async fn lock(&self, key: K) -> Guard<K> {
+        let lock = {
+            let mut locks = self.0.lock();
+            let (lock, users) = locks.entry(key).or_default();
+            *users += 1;
+            Arc::clone(lock)
+        };
+        // It exists before the wait, which may be cancelled.
+        let mut guard = Guard { locks: self.clone(), key, held: None };
+        guard.held = Some(lock.lock_owned().await);
+        guard
+    }
+}
+
+impl<K: Copy + Eq + Hash> Drop for Guard<K> {
+    fn drop(&mut self) {
+        let mut locks = self.locks.0.lock();
+        match locks.get_mut(&self.key) {
+            Some((_, users)) if *users > 1 => *users -= 1,
+            _ => drop(locks.remove(&self.key)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_equal_keys_wait_and_nothing_remains() {
+        let locks = KeyedLock::default();
+        let held = locks.lock(1).now_or_never().unwrap();
+        assert!(locks.lock(1).now_or_never().is_none());
+        assert!(locks.lock(2).now_or_never().is_some());
+        drop(held);
+        assert!(locks.0.lock().is_empty());
+    }
+}

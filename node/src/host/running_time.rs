@@ -1,0 +1,35 @@
+//! Timers that count only the time in which this process runs.
+//!
+//! A node that was frozen, or got no CPU, has not seen what others did meanwhile. That time is no evidence against them.
+
+use std::time::Duration;
+
+/// A pause of any length counts as one of these.
+const TICK: Duration = Duration::from_millis(50);
+
+/// Returns when this process has run for so long.
+pub(crate) async fn sleep(duration: Duration) {
+    let mut left = duration;
+    while !left.is_zero() {
+        let tick = left.min(TICK);
+        tokio::time::sleep(tick).await;
+        left -= tick;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_freeze_counts_as_one_tick() {
+        let mut timer = std::pin::pin!(sleep(TICK * 2));
+        assert!(poll!(&mut timer).is_pending());
+        tokio::time::sleep(TICK * 4).await;
+        let thawed = std::time::Instant::now();
+        timer.await;
+        assert!(thawed.elapsed() >= TICK, "the time in which it was not polled has counted");
+    }
+}

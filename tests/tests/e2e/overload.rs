@@ -1,0 +1,137 @@
+//! More requests than the cluster can serve, outages and freezes, all without a Byzantine member.
+
+use std::time::Duration;
+
+use fairpost::identity::Identity;
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::State;
+use fairpost_proto::evidence::{Answer, Nrr};
+use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_proto::request::Method;
+use fairpost_tests::{
+    Cluster, People, Settings, call, certified, envelope, eventually, get_proof, has_proofs, open, request,
+};
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::sleep;
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+
+const HOUR: Span = Span::from_seconds(3600);
+
+/// So many pairs of people: a party has only a few requests at work.
+pub(crate) fn crowd(cluster: &Cluster, pairs: usize) -> Vec<People> {
+    let person = |name: String| certified(&cluster.ca(), &name, 365, fairpost::now()).unwrap();
+    let pair = |n| People {
+        sender: person(format!("s{n}@example.org")),
+        recipient: person(format!("r{n}@example.org")),
+    };
+    (0..pairs).map(pair).collect()
+}
+
+/// The sum of the samples that begin so; none while the node does not answer.
+async fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
+    let metrics = cluster.metrics(node).await.ok()?;
+    let samples = metrics.lines().filter(|line| line.starts_with(name));
+    Some(samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
+}
+
+async fn until_metric(cluster: &Cluster, node: usize, name: &str, wanted: impl Fn(f64) -> bool) {
+    eventually(name, async || wanted(metric(cluster, node, name).await?).then_some(())).await.unwrap();
+}
+
+/// One attempt at node 0, without the SDK's retries.
+async fn redeem_once(cluster: &Cluster, recipient: &Identity, mail: &SealedMail) -> Result<State, Status> {
+    let receipt = recipient.sign(Nrr(Answer::to(mail.nro()))).unwrap().bytes().to_vec();
+    let asked = request(cluster.trust.cluster(), Method::Redeem, mail.nro(), Some(&receipt));
+    let message = envelope(recipient, asked, mail.nro().bytes(), Some(&receipt)).unwrap();
+    call(&cluster.channel(0).unwrap(), Method::Redeem, message).await.map(|outcome| outcome.state())
+}
+
+async fn nobody_is_accused(cluster: &Cluster) {
+    for node in 0..4 {
+        let status = eventually("a status", async || cluster.status(node).await.ok()).await.unwrap();
+        assert_eq!(status.era, 0, "{}", cluster.log(node));
+        for name in ["fairpost_convicted", "fairpost_blamed", "fairpost_forks_total"] {
+            assert_eq!(metric(cluster, node, name).await, Some(0.0), "{name}\n{}", cluster.log(node));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_under_load_sheds_and_recovers() {
+    let mut cluster = Cluster::make(Settings::default()).unwrap();
+    // What is admitted keeps its place for the whole outage.
+    cluster.limit(|limits| limits.request_millis = 600_000).unwrap();
+    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    for node in 0..4 {
+        cluster.ready(node).await.unwrap();
+    }
+    let (crowd, client) = (crowd(&cluster, 100), cluster.client(0).unwrap());
+    let people = &crowd[0];
+    let mut stored = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+    open(&client, people, &mut stored).await.unwrap();
+    has_proofs(&cluster, 0, 1).await.unwrap();
+    let mails: Vec<_> =
+        crowd.iter().map(|pair| (pair, pair.seal(&cluster, Protocol::Cmp2, HOUR).unwrap())).collect();
+
+    [2, 3].into_iter().for_each(|node| cluster.signal(node, "STOP").unwrap());
+    {
+        let attempts = mails.iter().map(|(pair, mail)| redeem_once(&cluster, &pair.recipient, mail));
+        let mut attempts: FuturesUnordered<_> = attempts.collect();
+        let shed = attempts.next().await.unwrap().unwrap_err();
+        assert_eq!(shed.code(), Code::ResourceExhausted, "{shed}");
+        assert!(shed.get_details_retry_info().and_then(|info| info.retry_delay).is_some(), "{shed:?}");
+        let outage = async {
+            // Version 0.1.0-2 calls for an era after 10 s.
+            until_metric(&cluster, 0, "fairpost_standstill_seconds", |seconds| seconds >= 15.0).await;
+            let again = redeem_once(&cluster, &people.recipient, &mails[0].1).await.unwrap_err();
+            assert!(again.message().starts_with("this node is overloaded"), "{again}");
+            until_metric(&cluster, 0, "fairpost_admission_window", |window| window < 64.0).await;
+            let (channel, id) = (cluster.channel(0).unwrap(), cluster.trust.cluster());
+            get_proof(&channel, id, &people.sender, stored.nro()).await.expect("stored proofs are not shed");
+            let again = redeem_once(&cluster, &people.recipient, &stored).await;
+            assert_eq!(again.expect("nor stored verdicts"), State::Released);
+        };
+        tokio::select! {
+            () = outage => {}
+            _ = attempts.count() => panic!("nothing was admitted"),
+        }
+    }
+    [2, 3].into_iter().for_each(|node| cluster.signal(node, "CONT").unwrap());
+
+    for outcome in join_all(mails.iter().map(|(pair, mail)| client.redeem(&pair.recipient, mail))).await {
+        assert_eq!(outcome.unwrap().verdict, Verdict::Released);
+    }
+    nobody_is_accused(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frozen_servers_back_off_and_decide() {
+    let mut cluster = Cluster::start(Settings::default()).await.unwrap();
+    let (people, client) = (People::new(&cluster).unwrap(), cluster.client(0).unwrap());
+    let mut mails: Vec<_> = (0..3).map(|_| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap()).collect();
+    let opening = async {
+        for mail in &mut mails {
+            open(&client, &people, mail).await.unwrap();
+        }
+    };
+    let freezing = async {
+        for turn in 0..4 {
+            // Two at a time, and each for longer than the configured election timeout.
+            let frozen = [turn % 4, (turn + 1) % 4];
+            frozen.into_iter().for_each(|node| cluster.signal(node, "STOP").unwrap());
+            sleep(Duration::from_millis(1200)).await;
+            frozen.into_iter().for_each(|node| cluster.signal(node, "CONT").unwrap());
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::join!(opening, freezing);
+    let backed_off = async || {
+        let timeouts =
+            join_all((0..4).map(|node| metric(&cluster, node, "fairpost_election_timeout_seconds"))).await;
+        timeouts.into_iter().flatten().any(|seconds| seconds > 1.0).then_some(())
+    };
+    eventually("a longer election timeout", backed_off).await.unwrap();
+    nobody_is_accused(&cluster).await;
+}
