@@ -39,6 +39,8 @@ pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 const FLOOR: Duration = Duration::from_millis(50);
 /// The longest that a node can tell to leave it alone.
 const LONGEST_TOLD: Duration = Duration::from_secs(60);
+/// When a call looks again whether it may do what an overload keeps it from.
+const THROTTLED: Duration = Duration::from_millis(500);
 /// How many characters of a node's own words are shown.
 const WORDS: usize = 200;
 /// How long a silent node may take to say that it is there at all.
@@ -112,6 +114,8 @@ impl Client {
         };
         let mut collecting = Collecting::new(self, identity, mail, started + 2 * hedge);
         let mut under_way = FuturesUnordered::new();
+        // Whether all nodes are asked at once; and whether one has lied or was silent, which overload does not explain.
+        let (mut is_hasty, mut has_lost_node) = (false, false);
         loop {
             let now = Instant::now();
             let left = end.saturating_duration_since(now);
@@ -124,11 +128,18 @@ impl Client {
                     None => self.give_up(tally).await,
                 });
             }
+            let is_throttled = !is_hasty && self.roster.throttle().is_throttled(now);
+            if is_throttled && method != Method::Redeem {
+                urgent = urgent.map(|urgent| urgent.max(now + THROTTLED));
+            }
             if urgent.is_some_and(|urgent| urgent <= now) {
                 schedule.hasten(now);
-                urgent = None;
+                (urgent, is_hasty) = (None, true);
             }
-            while let Some(place) = schedule.pick(&self.roster.order(), now) {
+            if is_throttled && !has_lost_node {
+                collecting.defer(now + THROTTLED);
+            }
+            while let Some(place) = self.pick(&mut schedule, is_hasty, now) {
                 let Some(node) = self.roster.nodes.get(place) else { continue };
                 let limit = left.min(self.options.attempt);
                 let request = self.request(method, identity, mail, evidence, Some(limit))?;
@@ -174,6 +185,7 @@ impl Client {
                 Ok(Ok(response)) => match judge(response.into_inner()) {
                     Ok(Judged::Proven(proven)) => {
                         self.roster.answered(place);
+                        self.roster.throttle().answered(Instant::now());
                         self.roster.took(method, asked.elapsed());
                         return Ok(Some(proven));
                     }
@@ -202,10 +214,19 @@ impl Client {
                     self.roster.failed(place);
                 }
                 if matches!(fault, Fault::Lied | Fault::Silent | Fault::Unavailable) {
+                    has_lost_node |= *fault != Fault::Unavailable;
                     collecting.hurry(Instant::now());
                 }
             }
-            schedule.failed(place, Instant::now(), told, share());
+            let now = Instant::now();
+            schedule.failed(place, now, told, share());
+            if matches!(said, Said::Failed(Fault::Overloaded, _)) {
+                let mut throttle = self.roster.throttle();
+                throttle.shed(place, told, now);
+                if !is_hasty {
+                    schedule.hold(now + throttle.pause(told, now));
+                }
+            }
             match tally.hear(place, said) {
                 Some(Believed::Undecided) => return Ok(None),
                 Some(Believed::Rejected(code, reason)) => {
@@ -214,6 +235,21 @@ impl Client {
                 None => {}
             }
         }
+    }
+
+    /// The node to ask now, if any. Unless the call `is_hasty`, no hedged request goes where it would add to an overload.
+    fn pick(&self, schedule: &mut Schedule, is_hasty: bool, now: Instant) -> Option<usize> {
+        let mut order = self.roster.order();
+        if is_hasty || schedule.under_way().next().is_none() {
+            return schedule.pick(&order, now);
+        }
+        let throttle = self.roster.throttle();
+        order.retain(|place| !throttle.is_throttled(now) && !throttle.is_shedding(*place, now));
+        let picked = schedule.pick(&order, now);
+        if picked.is_none() && schedule.wake().is_some_and(|wake| wake <= now) {
+            schedule.hold(now + THROTTLED);
+        }
+        picked
     }
 
     /// How long a node may take before the next one is asked as well. One at a time, and more when it takes long: as many

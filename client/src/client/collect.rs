@@ -93,6 +93,13 @@ impl<'c> Collecting<'c> {
         self.due = self.due.min(now);
     }
 
+    /// Begins no earlier than `until`, if it has not begun.
+    pub(super) fn defer(&mut self, until: Instant) {
+        if self.schedule.is_none() {
+            self.due = self.due.max(until);
+        }
+    }
+
     /// Asks whoever is to be asked now. The call has so much time left.
     pub(super) fn prepare(&mut self, now: Instant, left: Duration) -> Result<(), Error> {
         if now < self.due {

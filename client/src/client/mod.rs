@@ -13,6 +13,9 @@
 //! get on or lies, all are asked for their shares, and the token is made here (`collect`, `shares`). Then the nodes get it as well
 //! (`hand_in`). Questions for what stands already go to all nodes at once from then on: one that is left may have the answer.
 //!
+//! A client that nodes turn away as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
+//! Receipts near their deadline are exempt.
+//!
 //! What does not prove itself is believed by numbers (`tally`): a rejection when more nodes give it than may be
 //! compromised, told in words of our own (`reason`); "undecided" when so many say it that the honest ones who hold what a
 //! token was made of can't all be among the others ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of
@@ -53,6 +56,7 @@ mod roster;
 mod schedule;
 mod shares;
 mod tally;
+mod throttle;
 mod watch;
 
 use std::io;

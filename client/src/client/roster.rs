@@ -10,6 +10,7 @@ use fairpost_proto::view::{Member, View};
 use rand::Rng as _;
 use tonic::transport::Channel;
 
+use super::throttle::Throttle;
 use super::{Error, Options};
 
 /// How many answers to each method are remembered.
@@ -29,6 +30,7 @@ pub(super) struct Node {
 pub(super) struct Roster {
     pub(super) nodes: Vec<Node>,
     record: Mutex<Record>,
+    throttle: Mutex<Throttle>,
 }
 
 /// What is remembered of the nodes.
@@ -73,7 +75,12 @@ impl Roster {
             view.members().iter().map(|member| Node::new(member, options)).collect::<Result<_, _>>()?;
         let first = options.first.unwrap_or_else(|| rand::thread_rng().gen_range(0..nodes.len().max(1)));
         let marks = vec![Mark::Fine; nodes.len()];
-        Ok(Self { nodes, record: Mutex::new(Record { first, marks, took: Vec::new() }) })
+        let throttle = Mutex::new(Throttle::new(nodes.len(), view.quorum().f()));
+        Ok(Self { nodes, record: Mutex::new(Record { first, marks, took: Vec::new() }), throttle })
+    }
+
+    pub(super) fn throttle(&self) -> MutexGuard<'_, Throttle> {
+        self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// All places, in the order in which to ask: round from the first, the fine ones before those that failed.

@@ -56,6 +56,11 @@ impl Schedule {
         Some(place)
     }
 
+    /// No node is asked before `until`.
+    pub(super) fn hold(&mut self, until: Instant) {
+        self.next = self.next.max(until);
+    }
+
     /// From now on all are asked at once.
     pub(super) fn hasten(&mut self, now: Instant) {
         (self.most, self.hedge, self.next) = (self.slots.len().max(1), Duration::ZERO, now);

@@ -1,11 +1,13 @@
 //! How long a client waits for whom, how many it asks at once, and over how many connections.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use fairpost::client::{Client, Disclosure, Error, Event, Fault, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_proto::request::Method;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{sleep, timeout};
@@ -119,6 +121,44 @@ async fn a_receipt_whose_deadline_draws_near_meanwhile_goes_to_all_then() {
     let draws_near = mail.terms().expires.millis() - near.millis();
     assert_eq!(client.redeem(&world.recipient, &mail).await.unwrap().verdict, Verdict::Released);
     assert!(fairpost::now().millis() >= draws_near, "not before it is near");
+}
+
+#[tokio::test]
+async fn an_overloaded_node_gets_no_hedged_request() {
+    let world = World::new();
+    let _nodes = world.serve([Hanging, Overloaded, Hanging, Hanging]);
+    let hedge = Duration::from_millis(20);
+    let client = client(&world, Options { hedge: Some(hedge), ..options() });
+    for expected in [&[0, 1, 2][..], &[0, 2]] {
+        let mail = world.sealed_mail(Protocol::Cmp1);
+        let redeemed_at = || {
+            let asked = world.asked_of(&mail).into_iter().filter(|(_, method)| *method == Method::Redeem);
+            asked.map(|(place, _)| place).collect::<BTreeSet<_>>()
+        };
+        let hedged = async {
+            while !redeemed_at().is_superset(&[0, 2].into()) {
+                sleep(hedge).await;
+            }
+        };
+        tokio::select! {
+            ended = client.redeem(&world.recipient, &mail) => panic!("{ended:?}"),
+            () = hedged => assert!(redeemed_at().iter().eq(expected), "{:?}", redeemed_at()),
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_overloaded_cluster_gets_few_retries() {
+    let world = World::new();
+    let _nodes = world.serve([Overloaded; 4]);
+    // Shorter than the pause after a refusal.
+    let client = client(&world, Options { deadline: Duration::from_secs(3), ..options() });
+    let mails: Vec<SealedMail> = (0..40).map(|_| world.sealed_mail(Protocol::Cmp1)).collect();
+    for ended in join_all(mails.iter().map(|mail| client.redeem(&world.recipient, mail))).await {
+        assert!(ended.unwrap_err().is_retryable());
+    }
+    let redeems = world.asked().iter().filter(|(_, method)| *method == Method::Redeem).count();
+    assert!(redeems < 3 * mails.len(), "{redeems} requests, where each call would try all four nodes");
 }
 
 #[tokio::test]
