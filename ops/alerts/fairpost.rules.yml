@@ -105,6 +105,20 @@ groups:
           description: "One of 100 synced writes takes {{ $value | humanizeDuration }} or longer. Every verdict waits for such writes on several members."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostslowfsync"
 
+      - alert: FairpostOverloaded
+        # Without a quorum requests are shed as well, which has alerts of its own.
+        expr: >-
+          sum by (job) (rate(fairpost_admission_requests_total{outcome="shed"}[5m]))
+          / sum by (job) (rate(fairpost_admission_requests_total[5m])) > 0.05
+          and sum by (job) (rate(fairpost_decisions_total{outcome="decided"}[5m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} is overloaded"
+          description: "It sheds {{ $value | humanizePercentage }} of the requests for a verdict. Clients wait and retry."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostoverloaded"
+
       - alert: FairpostSlowRelease
         expr: max by (job) (histogram_quantile(0.99, sum by (job, instance, le) (rate(fairpost_release_seconds_bucket{stage="whole"}[5m])))) > 2
         for: 10m
@@ -316,7 +330,11 @@ groups:
 
       - alert: FairpostRejectedSpike
         # Asking too early, and while there is no quorum, are no one's misuse; the latter has alerts of its own.
-        expr: sum by (job, instance, reason) (rate(fairpost_rejections_total{reason!~"undecided|unavailable|disk_full"}[5m])) > 5
+        # So has overload.
+        expr: >-
+          sum by (job, instance, reason) (rate(fairpost_rejections_total{reason!~"undecided|unavailable|disk_full"}[5m])) > 5
+          unless on (job, instance, reason) label_replace(
+          rate(fairpost_admission_requests_total{outcome="shed"}[5m]) > 0, "reason", "overloaded", "", "")
         for: 5m
         labels:
           severity: warning

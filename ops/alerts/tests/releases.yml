@@ -34,6 +34,37 @@ tests:
       - eval_time: 20m
         alertname: FairpostSlowRelease
         exp_alerts: []
+  # Half of the requests are shed: in one cluster while it decides, in the other without a quorum.
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_admission_requests_total{job="fairpost", instance="n1", outcome="shed"}', values: '0+150x80'}
+      - {series: 'fairpost_admission_requests_total{job="fairpost", instance="n1", outcome="admitted"}', values: '0+150x80'}
+      - {series: 'fairpost_rejections_total{job="fairpost", instance="n1", reason="overloaded"}', values: '0+150x80'}
+      - {series: 'fairpost_decisions_total{job="fairpost", instance="n1", outcome="decided"}', values: '0+150x80'}
+      - {series: 'fairpost_admission_requests_total{job="down", instance="n1", outcome="shed"}', values: '0+150x80'}
+      - {series: 'fairpost_decisions_total{job="down", instance="n1", outcome="decided"}', values: '0x80'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: FairpostOverloaded
+        exp_alerts:
+          - exp_labels: {job: fairpost, severity: warning}
+            exp_annotations:
+              description: "It sheds 50% of the requests for a verdict. Clients wait and retry."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostoverloaded"
+              summary: "fairpost is overloaded"
+      - eval_time: 20m
+        alertname: FairpostRejectedSpike
+        exp_alerts: []
+  # One request in a hundred is shed.
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_admission_requests_total{job="fairpost", instance="n1", outcome="shed"}', values: '0+1.5x80'}
+      - {series: 'fairpost_admission_requests_total{job="fairpost", instance="n1", outcome="admitted"}', values: '0+150x80'}
+      - {series: 'fairpost_decisions_total{job="fairpost", instance="n1", outcome="decided"}', values: '0+150x80'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: FairpostOverloaded
+        exp_alerts: []
   # An exchange lacks votes for minutes.
   - interval: 15s
     input_series:

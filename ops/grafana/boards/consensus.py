@@ -30,6 +30,16 @@ PANELS = [
     ),
     panel("Term", "Raft's term: it rises with each election.", "none", [(series("fairpost_term"), "{{instance}}")]),
     panel(
+        "Timeouts",
+        "The election timeout and the progress timeout. They back off on slow hosts, and shrink again.",
+        "s",
+        [
+            (series("fairpost_election_timeout_seconds"), "{{instance}} election"),
+            (series("fairpost_progress_timeout_seconds"), "{{instance}} progress"),
+        ],
+        min=0,
+    ),
+    panel(
         "Behind",
         "Entries that each member has not applied yet, of the longest log.",
         "none",

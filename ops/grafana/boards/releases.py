@@ -38,6 +38,27 @@ PANELS = [
         [(f"sum by (reason) ({rate('fairpost_rejections_total')})", "{{reason}}")],
     ),
     panel(
+        "Admitted and shed",
+        "Requests that needed the admission window. Shed ones were told when to retry: the cluster is overloaded.",
+        "reqps",
+        [(f"sum by (outcome) ({rate('fairpost_admission_requests_total')})", "{{outcome}}")],
+        min=0,
+    ),
+    panel(
+        "Admission window",
+        "How many requests may work on a verdict at once. It shrinks while verdicts take longer than the target.",
+        "none",
+        [(series("fairpost_admission_window"), "{{instance}}")],
+        min=0,
+    ),
+    panel(
+        "Target latency",
+        "The latency of a verdict above which the admission window shrinks.",
+        "s",
+        [(series("fairpost_admission_target_seconds"), "{{instance}}")],
+        min=0,
+    ),
+    panel(
         "Undecided",
         "Exchanges that were ordered and lack votes, as each member sees it.",
         "none",
