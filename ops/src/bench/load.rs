@@ -1,16 +1,20 @@
 //! Clients in a closed loop: each asks for its next exchange as soon as it has all of the last one.
 //!
+//! Or an open loop ([`open`]).
+//!
 //! They share a machine with the nodes, so they do as little as they can: all on one thread, over few connections. Only the
 //! request is signed while the clock runs, because it has to be signed within minutes of its use.
 
-use std::cell::Cell;
+mod open;
+
+use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use fairpost::client::retry_delay;
 use fairpost::identity::{self, Identity};
 use fairpost_api::tls::{ChannelOptions, Pin, Target, TargetError, channel, client_config, connect_error};
 use fairpost_api::v1::exchange_client::ExchangeClient;
-use fairpost_api::v1::{PartyRequest, ProofParts, State};
+use fairpost_api::v1::{Outcome, PartyRequest, ProofParts, State};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId};
 use fairpost_proto::request::{self, Method};
 use fairpost_proto::view::View;
@@ -24,7 +28,7 @@ use crate::operator;
 
 /// How long one call may take.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long an exchange may take, calls that are made again included.
+/// For how long calls are made again while the cluster answers nobody.
 const LIMIT: Duration = Duration::from_secs(60);
 /// How long to wait before a call is made again, where the node does not say.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -74,6 +78,14 @@ pub(super) struct Done {
     pub(super) token: Vec<u8>,
 }
 
+impl Done {
+    /// The token has come just now.
+    fn new(place: usize, started: Instant, token: Vec<u8>) -> Self {
+        let at = Instant::now();
+        Self { place, at, redeem: at - started, proof: None, token }
+    }
+}
+
 struct Node {
     name: String,
     clients: Vec<ExchangeClient<Channel>>,
@@ -91,6 +103,10 @@ pub(super) struct Work<'a> {
     next: Cell<usize>,
     /// Calls that were made again.
     pub(super) again: Cell<u64>,
+    /// When the cluster last answered anybody.
+    answered: Cell<Instant>,
+    /// In an open loop: when each exchange failed that did, and whether it was shed.
+    pub(super) lost: RefCell<Vec<(Instant, bool)>>,
     stop: tokio::sync::watch::Sender<bool>,
 }
 
@@ -100,6 +116,8 @@ impl<'a> Work<'a> {
             exchanges,
             next: Cell::new(0),
             again: Cell::new(0),
+            answered: Cell::new(Instant::now()),
+            lost: RefCell::default(),
             stop: tokio::sync::watch::Sender::new(false),
         }
     }
@@ -172,20 +190,31 @@ impl Nodes {
             let Some((sender, recipient)) = people.pair(exchange.number) else { break };
             let started = Instant::now();
             let token = self.redeem(work, recipient, exchange, &mut turn).await?;
-            let redeemed = Instant::now();
-            let mut done = Done { place, at: redeemed, redeem: redeemed - started, proof: None, token };
+            let mut done = Done::new(place, started, token);
             if proof {
-                let parts = self.proof(work, sender, exchange, &mut turn).await?;
-                if parts.token != done.token {
-                    return Err(self.fault(turn, Method::Proof, exchange, "its token is another one".into()));
-                }
-                done.at = Instant::now();
-                done.proof = Some(done.at - redeemed);
+                self.prove(work, sender, exchange, &mut done, &mut turn).await?;
             }
             all.push(done);
             turn += 1;
         }
         Ok(all)
+    }
+
+    /// Fetches the proof of an exchange that was redeemed.
+    async fn prove(
+        &self,
+        work: &Work<'_>,
+        sender: &Identity,
+        exchange: &Prepared,
+        done: &mut Done,
+        turn: &mut usize,
+    ) -> Result<(), Error> {
+        if self.proof(work, sender, exchange, turn).await?.token != done.token {
+            return Err(self.fault(*turn, Method::Proof, exchange, "its token is another one".into()));
+        }
+        let redeemed = std::mem::replace(&mut done.at, Instant::now());
+        done.proof = Some(done.at - redeemed);
+        Ok(())
     }
 
     /// The recipient hands in the receipt; gives the token.
@@ -200,10 +229,14 @@ impl Nodes {
         let body = exchange.redeem_body;
         let answer =
             self.call(work, recipient, exchange, Method::Redeem, body, &exchange.nrr, turn, ask).await?;
+        self.token(*turn, exchange, answer)
+    }
+
+    fn token(&self, turn: usize, exchange: &Prepared, answer: Outcome) -> Result<Vec<u8>, Error> {
         match answer.state() {
             State::Released => Ok(answer.token),
             other => {
-                Err(self.fault(*turn, Method::Redeem, exchange, format!("it says {}", other.as_str_name())))
+                Err(self.fault(turn, Method::Redeem, exchange, format!("it says {}", other.as_str_name())))
             }
         }
     }
@@ -236,35 +269,47 @@ impl Nodes {
         turn: &mut usize,
         ask: impl AsyncFn(ExchangeClient<Channel>, Request<PartyRequest>) -> Result<tonic::Response<T>, Status>,
     ) -> Result<T, Error> {
-        let started = Instant::now();
         loop {
-            let signed = signer.sign(request::Request {
-                cluster: self.cluster,
-                method,
-                exchange: exchange.exchange,
-                body,
-                time: operator::now(),
-                nonce: random(),
-            })?;
-            let mut request = Request::new(PartyRequest {
-                request: signed.bytes().to_vec(),
-                nro: exchange.nro.clone(),
-                evidence: evidence.to_vec(),
-            });
-            request.set_timeout(PATIENCE);
+            let request = self.request(signer, exchange, method, body, evidence)?;
             let Some(client) = self.connection(*turn) else {
                 return Err(self.fault(*turn, method, exchange, "there is no such node".into()));
             };
-            match ask(client, request).await {
-                Ok(answer) => return Ok(answer.into_inner()),
-                Err(status) if is_passing(&status) && started.elapsed() < LIMIT => {
-                    tokio::time::sleep(pause(&status, started.elapsed())).await;
+            let (answer, idle) = (ask(client, request).await, work.answered.get().elapsed());
+            match answer {
+                Ok(answer) => {
+                    work.answered.set(Instant::now());
+                    return Ok(answer.into_inner());
+                }
+                Err(status) if is_passing(&status) && idle < LIMIT => {
+                    tokio::time::sleep(pause(&status, idle)).await;
                     work.again.set(work.again.get() + 1);
                     *turn += 1;
                 }
                 Err(status) => return Err(self.fault(*turn, method, exchange, explain(&status))),
             }
         }
+    }
+
+    fn request(
+        &self,
+        signer: &Identity,
+        exchange: &Prepared,
+        method: Method,
+        body: Digest,
+        evidence: &[u8],
+    ) -> Result<Request<PartyRequest>, Error> {
+        let signed = signer.sign(request::Request {
+            cluster: self.cluster,
+            method,
+            exchange: exchange.exchange,
+            body,
+            time: operator::now(),
+            nonce: random(),
+        })?;
+        let (nro, evidence) = (exchange.nro.clone(), evidence.to_vec());
+        let mut request = Request::new(PartyRequest { request: signed.bytes().to_vec(), nro, evidence });
+        request.set_timeout(PATIENCE);
+        Ok(request)
     }
 
     fn node(&self, turn: usize) -> Option<&Node> {
@@ -287,7 +332,7 @@ fn is_passing(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::ResourceExhausted | Code::DeadlineExceeded)
 }
 
-/// How long to wait before a call is made again that was first made so long ago: as long as the node says, within the limit.
+/// How long to wait before a call is made again, when nobody was answered for so long: as long as the node says, within the limit.
 fn pause(status: &Status, since: Duration) -> Duration {
     let told = retry_delay(status);
     if told.is_zero() { PAUSE } else { told.min(LIMIT.saturating_sub(since)) }

@@ -4,7 +4,7 @@
 //!
 //! A full exchange is: the recipient hands in a receipt and gets the token; then the sender asks the same node for the proof.
 //! Everything that can be signed beforehand is. `clients` of them go on at any time, each in a closed loop, each going
-//! round the nodes.
+//! round the nodes. With a `rate`, receipts arrive in an open loop instead.
 //!
 //! 1. Some exchanges are prepared, and single operations and the disk are measured (`bound`).
 //! 2. The load runs; once it is warm, the clock starts, and stops after the time asked for. What was answered while it ran
@@ -54,6 +54,8 @@ use watch::Watch;
 
 /// How many exchanges are prepared at first, at least, and for each client.
 const FIRST: (usize, usize) = (100, 4);
+/// How many exchanges of an open loop are expected to be under way, at most.
+const OPEN: usize = 2000;
 /// How many more exchanges are prepared than the rate that was seen would need.
 const MARGIN: f64 = 1.6;
 /// How often the load runs at most, until the exchanges last. A cluster that was just started gets faster.
@@ -121,6 +123,8 @@ pub enum Error {
 pub struct Options {
     /// How many clients ask at once.
     pub clients: usize,
+    /// So many exchanges are offered a second, in place of `clients`.
+    pub rate: Option<u32>,
     /// For how long, or how many exchanges.
     pub until: Until,
     /// How long the load runs before the clock starts.
@@ -166,6 +170,8 @@ struct Run {
     done: Vec<Done>,
     /// How many calls were made again.
     again: u64,
+    /// When exchanges of an open loop failed, and whether they were shed.
+    lost: Vec<(Instant, bool)>,
     began: Instant,
     clock: Clock,
 }
@@ -192,7 +198,7 @@ impl<'a> Bench<'a> {
         let nodes = Nodes::new(view, self.options.connections)?;
 
         let (least, each) = FIRST;
-        let first = self.prepare(0, least.max(each * self.options.clients)).await?;
+        let first = self.prepare(0, least.max(each * self.at_once())).await?;
         let Some(example) = first.first() else { return Err(bound::Error::Nothing.into()) };
         let mut bound = bound::Bench::new(view, &self.people, example, operator::now())?;
         let record = example.nro.len() + example.nrr.len() + FRAMING;
@@ -211,7 +217,9 @@ impl<'a> Bench<'a> {
         let checked = self.check(&nodes, &runs).await?;
         let answered = runs.iter().map(|run| run.done.len()).sum();
         let again = runs.iter().map(|run| run.again).sum();
-        let Some(Run { done, clock, .. }) = runs.pop() else { return Err(bound::Error::Nothing.into()) };
+        let Some(Run { done, mut lost, clock, .. }) = runs.pop() else {
+            return Err(bound::Error::Nothing.into());
+        };
         bound.measure_tokens(sum::whole(clock.token_batch()))?;
         let clock = Clock { stopped: self.last(&done, clock.stopped), ..clock };
         let counted: Vec<Done> =
@@ -220,8 +228,17 @@ impl<'a> Bench<'a> {
             return Err(Error::Nothing(clock.stopped - clock.started));
         }
         let (sync, certificates) = (bound::median(&syncs), self.people.certificates());
-        let seen = Seen { counted, answered, again, clock, checked, sync, certificates };
+        lost.retain(|(at, _)| (clock.started..=clock.stopped).contains(at));
+        let shed = lost.iter().filter(|(_, was_shed)| *was_shed).count();
+        let open_loop =
+            self.options.rate.map(|rate| report::OpenLoop { rate, shed, failed: lost.len() - shed });
+        let seen = Seen { counted, answered, again, open_loop, clock, checked, sync, certificates };
         Ok(sum::report(self.options, view, &seen, &bound))
+    }
+
+    /// How many exchanges may be under way at once. A cluster under an open loop sheds what it can't serve in a second.
+    fn at_once(&self) -> usize {
+        self.options.rate.map_or(self.options.clients, |rate| (rate as usize).min(OPEN))
     }
 
     /// Waits until every member is ready, at most as long as one may take to answer: there may be an election just now.
@@ -269,10 +286,15 @@ impl<'a> Bench<'a> {
     async fn run(&self, nodes: &Nodes, watch: &Watch, exchanges: Vec<Prepared>) -> Result<Run, Error> {
         let (work, began) = (Work::new(&exchanges), Instant::now());
         let (people, clients, proof) = (&self.people, self.options.clients, self.options.proof);
-        let load = async { nodes.run(people, &work, clients, proof).await.map_err(Error::from) };
+        let load = async {
+            Ok(match self.options.rate {
+                Some(rate) => nodes.offer(people, &work, rate, proof).await?,
+                None => nodes.run(people, &work, clients, proof).await?,
+            })
+        };
         let (done, clock) = futures::future::try_join(load, self.watch(watch, &work)).await?;
-        let again = work.again.get();
-        Ok(Run { exchanges, done, again, began, clock })
+        let (again, lost) = (work.again.get(), work.lost.take());
+        Ok(Run { exchanges, done, again, lost, began, clock })
     }
 
     /// How many exchanges to have taken next, if this was not the run that counts.
@@ -282,7 +304,7 @@ impl<'a> Bench<'a> {
                 let end = run.done.iter().map(|done| done.at).max().unwrap_or(run.clock.stopped);
                 let rate = run.done.len() as f64 / (end - run.began).as_secs_f64();
                 let seconds = (time + self.options.warm_up).as_secs_f64();
-                Some((rate * MARGIN * seconds) as usize + 2 * self.options.clients)
+                Some((rate * MARGIN * seconds) as usize + 2 * self.at_once())
             }
             Until::Elapsed(_) => None,
             // The first ones were to warm up.

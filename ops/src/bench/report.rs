@@ -12,8 +12,11 @@ pub struct Report {
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// Clients that asked at once.
+    /// Clients that asked at once; 0 in an open loop.
     pub clients: usize,
+    /// Only with `--rate`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_loop: Option<OpenLoop>,
     /// How long the clock ran.
     pub seconds: f64,
     /// Exchanges that were answered in full while the clock ran.
@@ -53,6 +56,17 @@ pub struct Report {
     pub others_cpu: Option<f64>,
     /// What was looked at after the clock had stopped, and held.
     pub checked: Checked,
+}
+
+/// What an open loop has offered, and lost while the clock ran.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct OpenLoop {
+    /// Exchanges a second.
+    pub rate: u32,
+    /// Receipts that a node refused as overloaded.
+    pub shed: usize,
+    /// Receipts that timed out, or met no quorum.
+    pub failed: usize,
 }
 
 /// What so many latencies were like, in seconds.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::report::{Latency, Report};
+use super::report::{Latency, OpenLoop, Report};
 
 /// The whole report as a text.
 pub fn table(report: &Report) -> String {
@@ -15,7 +15,13 @@ pub fn table(report: &Report) -> String {
 fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     let Report { clients, seconds, exchanges, .. } = report;
     let (entry, tokens) = (report.batch, report.token_batch);
-    write!(text, "{clients} clients, {seconds:.1} s, {exchanges} exchanges; ")?;
+    match report.open_loop {
+        Some(OpenLoop { rate, shed, failed }) => {
+            write!(text, "{rate} offered a second, {shed} shed, {failed} failed, ")?
+        }
+        None => write!(text, "{clients} clients, ")?,
+    }
+    write!(text, "{seconds:.1} s, {exchanges} exchanges; ")?;
     writeln!(text, "{entry:.1} in an entry, {tokens:.1} tokens checked together")?;
     if report.calls_again > 0 {
         writeln!(

@@ -33,6 +33,7 @@ pub(super) struct Seen {
     pub(super) answered: usize,
     /// How many calls were made again.
     pub(super) again: u64,
+    pub(super) open_loop: Option<report::OpenLoop>,
     pub(super) clock: Clock,
     pub(super) checked: report::Checked,
     /// Seconds for a synced write.
@@ -67,7 +68,8 @@ pub(super) fn report(options: &Options, view: &View, seen: &Seen, bench: &bound:
     Report {
         version: report::VERSION,
         cluster: view.cluster().to_string(),
-        clients: options.clients,
+        clients: if options.rate.is_some() { 0 } else { options.clients },
+        open_loop: seen.open_loop,
         seconds,
         exchanges: counted.len(),
         answered: seen.answered,

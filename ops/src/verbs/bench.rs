@@ -22,6 +22,9 @@ pub(crate) struct Bench {
     /// How many clients ask at once, each for its next exchange as soon as it has the last one.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
+    /// Offer so many exchanges a second in an open loop, instead of --clients. What is shed is counted, not retried.
+    #[arg(long, value_name = "PER_SECOND", conflicts_with_all = ["clients", "exchanges"], value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    rate: Option<u32>,
     /// For how many seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
@@ -80,6 +83,7 @@ impl Bench {
         };
         Ok(Options {
             clients: self.clients as usize,
+            rate: self.rate,
             until,
             warm_up: Duration::from_secs(self.warm_up),
             people: self.people as usize,

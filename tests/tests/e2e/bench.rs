@@ -159,3 +159,14 @@ async fn refusals(cluster: &mut Cluster) {
         "a bench that is refused decides nothing"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_loop_offers_the_given_rate() {
+    let cluster = Cluster::start(Settings::default()).await.unwrap();
+    let began = Instant::now();
+    let report = report(&cluster, "--rate 10 --seconds 5 --warm-up 0 -o json").await;
+    assert_eq!((report["open_loop"]["rate"].as_u64(), report["clients"].as_u64()), (Some(10), Some(0)));
+    assert!(number(&report, "/answered") <= 10.0 * began.elapsed().as_secs_f64(), "{report:#}");
+    assert_eq!(report["checked"]["tokens"], report["answered"]);
+    assert_eq!(bench(&cluster, "--rate 10 --clients 4").await.code, Some(64));
+}
