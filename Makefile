@@ -12,7 +12,7 @@ help:
 	@echo "make test    all tests, as root: some have hosts and disks of their own"
 	@echo "make build   all programs, in $(TARGET)/debug"
 	@echo "make lint    formatting, clippy, licenses, duplicates, and who may name which library"
-	@echo "make bench   how fast it is, beside its bound, beside etcd and as it grows: writes docs/performance.md; takes about 20 minutes"
+	@echo "make bench   throughput, overload and growth, beside etcd: writes docs/performance.md; takes about 40 minutes"
 	@echo "make deb     the Debian package, in target/debian"
 	@echo "make docs    the API documentation, in $(TARGET)/doc"
 
@@ -42,10 +42,8 @@ lint: setup
 # Alone on the machine, please. What is measured is what ships: the release profile.
 bench: setup
 	tools/setup bench
-	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example changes --example history
+	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example sections
 	tools/bench
-	$(TARGET)/release/examples/changes docs/performance.md
-	$(TARGET)/release/examples/history docs/performance.md
 
 docs: setup
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps

@@ -1,4 +1,4 @@
-"""Measures the mail gateway beside Postfix alone, and writes what it finds into docs/performance.md, section "Mail gateway".
+"""Measures the mail gateway beside Postfix alone, and prints that section of docs/performance.md for tools/bench.
 
     sudo python3 tools/bench_gateway.py
 
@@ -289,7 +289,7 @@ class Reader:
         return answer.headers.get("Set-Cookie", "")
 
 
-def section(programs: str, turns: tuple[list[Turn], list[Turn]], answers: Answers, peaks: dict[int, int]) -> str:
+def section(turns: tuple[list[Turn], list[Turn]], answers: Answers, peaks: dict[int, int]) -> str:
     """What docs/performance.md says."""
     alone, certified = turns
     median = statistics.median
@@ -307,7 +307,7 @@ def section(programs: str, turns: tuple[list[Turn], list[Turn]], answers: Answer
     ]
     memory = [f"| {size / 1e6:g} MB | {peak / 1e6:.0f} MB |" for size, peak in peaks.items()]
     return f"""{HEADING}
-`sudo python3 tools/bench_gateway.py` measures this and writes this section. {programs}. Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffinity(0))} cores. Postfix alone and Postfix with the gateway had {len(alone)} turns each; the medians stand here.
+Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffinity(0))} cores. Postfix alone and Postfix with the gateway had {len(alone)} turns each; the medians stand here.
 
 | mails of {SIZE // 1000} kB | a minute | of Postfix alone | Postfix's CPU (ms) | the gateway's |
 | --- | --: | --: | --: | --: |
@@ -325,20 +325,12 @@ Whoever accepts a long mail has a certificate made with the mail inside. All tha
 """
 
 
-def write(text: str, page: pathlib.Path) -> None:
-    """Puts the section at the page's end, in the place of the one that is there."""
-    before, _, _ = page.read_text().partition(HEADING)
-    page.write_text(f"{before.rstrip()}\n\n{text}")
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binaries", type=pathlib.Path, default=ROOT / "target/release", help="where the programs are")
     parser.add_argument("--mails", type=int, default=2000, help="how many mails go out in each turn")
     parser.add_argument("--rounds", type=int, default=5, help="how often each has its turn")
     parser.add_argument("--people", type=int, default=16, help="how many accept at once")
-    parser.add_argument("--out", type=pathlib.Path, default=ROOT / "docs/performance.md", help="the page to write into")
-    parser.add_argument("--profile", help="how the programs were compiled, if their folder does not say it")
     arguments = parser.parse_args()
     binaries = arguments.binaries.absolute()
     with tempfile.TemporaryDirectory(prefix="bench-gateway-") as folder:
@@ -349,11 +341,7 @@ def main() -> None:
             turns = throughput(site, arguments.rounds, arguments.mails)
             answers = acceptance(site, arguments.rounds, arguments.people)
             peaks = {size: memory(site, size) for size in SIZES}
-    version = output(binaries / "fairpost-gateway", "--version").split()[-1]
-    profile = arguments.profile or f"`{binaries.name}` profile"
-    files = output("df", "--output=fstype", tempfile.gettempdir()).split()[-1]
-    write(section(f"Version {version}, {profile}; files on {files}", turns, answers, peaks), arguments.out)
-    say(f"written: {arguments.out}")
+    print(section(turns, answers, peaks), end="")
 
 
 if __name__ == "__main__":

@@ -1,12 +1,6 @@
-"""Writes docs/performance.md and docs/performance.svg from what tools/bench has measured.
+"""The first sections of docs/performance.md, and plots, from what tools/bench has measured."""
 
-    python3 tools/bench_report.py RESULTS.json FOLDER
-"""
-
-import json
 import math
-import pathlib
-import sys
 from typing import Any
 
 Results = dict[str, Any]
@@ -32,16 +26,17 @@ def ticks(low: float, high: float) -> list[float]:
     return [10.0**power for power in range(math.floor(math.log10(low)), math.ceil(math.log10(high)) + 1)]
 
 
-def panel(left: int, title: str, labels: list[int], series: list[Series]) -> str:
-    """A plot with a logarithmic axis."""
+def panel(left: int, title: str, labels: list[Any], series: list[Series], axis: str = "clients", linear: bool = False) -> str:
+    """A plot with a logarithmic axis, or a linear one from 0 to 1."""
     width, height, top = 330, 250, 50
     values = [value for _, _, points, _ in series for value in points]
-    marks = ticks(min(values), max(values))
-    low, high = math.log10(marks[0]), math.log10(marks[-1])
+    marks = [0, 0.2, 0.4, 0.6, 0.8, 1] if linear else ticks(min(values), max(values))
+    scale = float if linear else math.log10
+    low, high = scale(marks[0]), scale(marks[-1])
 
     def place(index: int, value: float) -> tuple[float, float]:
         across = left + 20 + (width - 40) * index / max(len(labels) - 1, 1)
-        return across, top + height - height * (math.log10(value) - low) / (high - low)
+        return across, top + height - height * (scale(value) - low) / (high - low)
 
     out = [f'<text x="{left}" y="{top - 22}" class="title">{title}</text>']
     for mark in marks:
@@ -51,7 +46,7 @@ def panel(left: int, title: str, labels: list[int], series: list[Series]) -> str
     for index, label in enumerate(labels):
         x, _ = place(index, marks[0])
         out.append(f'<text x="{x:.1f}" y="{top + height + 18}" text-anchor="middle">{label}</text>')
-    out.append(f'<text x="{left + width / 2}" y="{top + height + 36}" text-anchor="middle">clients</text>')
+    out.append(f'<text x="{left + width / 2}" y="{top + height + 36}" text-anchor="middle">{axis}</text>')
     for number, (name, colour, points, dashed) in enumerate(series):
         dash = ' stroke-dasharray="5 4"' if dashed else ""
         path = " ".join("{:.1f},{:.1f}".format(*place(index, value)) for index, value in enumerate(points))
@@ -83,11 +78,15 @@ def plot(results: Results) -> str:
         ("etcd, p99", ETCD, latency(etcd, "p99"), True),
         ("etcd, p50", ETCD, latency(etcd, "p50"), False),
     ]
+    return document(panel(60, "Rate, a second", labels, rates), panel(470, "Latency, milliseconds", labels, latencies))
+
+
+def document(left: str, right: str) -> str:
     return f"""<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 820 440" font-family="sans-serif" font-size="12">
 <style>.title {{ font-size: 14px; font-weight: bold }} .grid {{ stroke: #ddd }} text {{ fill: #222 }}</style>
 <rect width="820" height="440" fill="#fff"/>
-{panel(60, "Rate, a second", labels, rates)}
-{panel(470, "Latency, milliseconds", labels, latencies)}
+{left}
+{right}
 </svg>
 """
 
@@ -164,8 +163,8 @@ def growth(results: Results) -> str:
             ratios = [after / before for before, after in zip(*of)]
             row = [f"{what}, {clients}", *(show(middle(values)) for values in of), f"{middle(ratios):.2f}"]
             rows.append([*row, f"{min(ratios):.2f} to {max(ratios):.2f}"])
-    rested = [resident(cluster["rested"]) for cluster in (small, large)]
-    rows.append(["memory of a node at rest (MB)", *(f"{value / 1e6:.0f}" for value in rested), f"{rested[1] / rested[0]:.2f}", ""])
+    rested = [resident(cluster["rounds"][-1]["64"]) for cluster in (small, large)]
+    rows.append(["memory of a node, last round (MB)", *(f"{value / 1e6:.0f}" for value in rested), f"{rested[1] / rested[0]:.2f}", ""])
     header = ["median of the rounds", *(f"{cluster['exchanges']:,} stored" for cluster in (small, large)), "ratio", "in the rounds"]
     return table(header, rows)
 
@@ -175,9 +174,9 @@ def page(results: Results) -> str:
     many = next((report for report in results["fairpost"] if report["clients"] == 64), results["fairpost"][-1])
     machine, (small, large) = results["machine"], results["growth"]
     stored = (large["disk_bytes"] - small["disk_bytes"]) / (large["exchanges"] - small["exchanges"])
-    return f"""# How fast it is
+    return f"""# Performance
 
-`make bench` measures all but the [mail gateway](#mail-gateway) in about 20 minutes and writes this page: don't edit it. Version {results["version"]}, beside etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios say more than the numbers.
+`make bench` measures all of this in about 40 minutes and writes this page: don't edit it. `tools/bench --help` has its sizes. Version {results["version"]}, `release` profile, beside etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios say more than the numbers.
 
 ![Rate and latency by the number of clients](performance.svg)
 
@@ -199,22 +198,5 @@ etcd shows what it costs to replicate and sync with one trusted leader, and nobo
 Two clusters run side by side, one with {small["exchanges"]:,} exchanges stored and one with {large["exchanges"]:,}. The same load goes to each by turns, in {len(small["rounds"])} rounds.
 
 {growth(results)}
-An exchange takes **{stored:.0f} bytes** on the disk of each server, with all evidence. Its token, and the leaf that is kept beside its certificate, are up to 260 bytes more.
-
-## Measure your own
-
-`fairpostctl bench --dir demo --clients 64 --seconds 30` loads a cluster that was made for it. `--help` has the options, [JSON](json.md) the form for programs. Afterwards every token is verified, and a sample of the proofs with their mails: if one does not hold, there is no result.
+An exchange takes **{stored:.0f} bytes** on the disk of each server, with its evidence and token.
 """
-
-
-def write(results: Results, folder: pathlib.Path) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
-    path = folder / "performance.md"
-    # The last sections are those of tests/examples/changes.rs and tools/bench_gateway.py.
-    _, heading, others = (path.read_text() if path.exists() else "").partition("\n## Changes and backups\n")
-    path.write_text(page(results) + heading + others)
-    (folder / "performance.svg").write_text(plot(results))
-
-
-if __name__ == "__main__":
-    write(json.loads(pathlib.Path(sys.argv[1]).read_text()), pathlib.Path(sys.argv[2]))

@@ -5,17 +5,19 @@
 //! etcd's JSON gateway would measure the gateway.
 //!
 //! ```text
-//! etcd_load CLIENTS SECONDS ADDRESS...        addresses are host:port; HTTP/2 without TLS
+//! etcd_load CLIENTS|RATE/s SECONDS ADDRESS...        addresses are host:port; HTTP/2 without TLS
 //! ```
 //!
 //! As there: a closed loop of clients on one thread, two connections to each member, each client going round the members,
-//! two seconds of warm-up. Every put is a new key of 32 bytes with a value of 1 KiB. One JSON object on standard output.
+//! two seconds of warm-up; or an open loop, whose puts may take 20 s.
+//! Every put is a new key of 32 bytes with a value of 1 KiB. One JSON object on standard output.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fairpost_ops::bench::latency;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use rand::RngCore as _;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -25,6 +27,7 @@ use tonic_prost::ProstCodec;
 const CONNECTIONS: usize = 2;
 const WARM_UP: Duration = Duration::from_secs(2);
 const VALUE: usize = 1024;
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// etcd's `etcdserverpb.PutRequest`, as far as it is used here.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -72,9 +75,29 @@ impl Load {
         }
         Ok(all)
     }
+
+    /// The same for an open loop, without the puts that fail or are still under way at its end.
+    async fn offer(&self, rate: f64) -> Vec<(Instant, Duration)> {
+        let (began, mut tick) = (Instant::now(), tokio::time::interval(Duration::from_millis(1)));
+        let (mut under_way, mut all, mut sent) = (FuturesUnordered::new(), Vec::new(), 0);
+        while !self.stop.get() {
+            tokio::select! {
+                Some(put) = under_way.next() => all.extend(put),
+                _ = tick.tick() => while f64::from(sent) < began.elapsed().as_secs_f64() * rate {
+                    let (turn, started) = (sent as usize, Instant::now());
+                    under_way.push(async move {
+                        tokio::time::timeout(TIMEOUT, self.put(turn)).await.ok()?.ok()?;
+                        Some((Instant::now(), started.elapsed()))
+                    });
+                    sent += 1_u32;
+                },
+            }
+        }
+        all
+    }
 }
 
-async fn run(clients: usize, seconds: u64, addresses: Vec<String>) -> anyhow::Result<()> {
+async fn run(clients: usize, rate: Option<f64>, seconds: u64, addresses: Vec<String>) -> anyhow::Result<()> {
     anyhow::ensure!(!addresses.is_empty(), "no address");
     let connect = |address: &String| -> anyhow::Result<Vec<Grpc<Channel>>> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
@@ -89,7 +112,12 @@ async fn run(clients: usize, seconds: u64, addresses: Vec<String>) -> anyhow::Re
         load.stop.set(true);
         Ok((started, Instant::now()))
     };
-    let clients_done = futures::future::try_join_all((0..clients).map(|client| load.client(client)));
+    let clients_done = async {
+        match rate {
+            Some(rate) => Ok(vec![load.offer(rate).await]),
+            None => futures::future::try_join_all((0..clients).map(|client| load.client(client))).await,
+        }
+    };
     let (done, (started, stopped)) = futures::future::try_join(clients_done, clock).await?;
     let all = done.iter().map(Vec::len).sum::<usize>();
     let counted: Vec<Duration> = done
@@ -113,8 +141,10 @@ async fn run(clients: usize, seconds: u64, addresses: Vec<String>) -> anyhow::Re
 
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
-    let clients = arguments.next().context("CLIENTS is missing")?.parse()?;
+    let load = arguments.next().context("CLIENTS is missing")?;
+    let rate = load.strip_suffix("/s").map(str::parse).transpose()?;
+    let clients = if rate.is_some() { 0 } else { load.parse()? };
     let seconds = arguments.next().context("SECONDS is missing")?.parse()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(run(clients, seconds, arguments.collect()))
+    runtime.block_on(run(clients, rate, seconds, arguments.collect()))
 }

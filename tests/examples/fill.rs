@@ -1,15 +1,18 @@
-//! Fills a cluster that was never started with exchanges: `fill CLUSTER EXCHANGES [BLOCK [PEOPLE]]`.
+//! Fills a cluster that was never started with exchanges: `fill [--no-tokens] CLUSTER EXCHANGES [BLOCK [PEOPLE]]`.
+//! Without tokens the servers make them in the background.
 
 use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use fairpost_tests::{Filling, fill};
+use fairpost_tests::{Filling, fill, fill_with_tokens};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let mut arguments = std::env::args().skip(1);
-    let folder: PathBuf = arguments.next().context("usage: fill CLUSTER EXCHANGES [BLOCK [PEOPLE]]")?.into();
+    let mut arguments = std::env::args().skip(1).peekable();
+    let has_tokens = arguments.next_if_eq("--no-tokens").is_none();
+    let folder: PathBuf =
+        arguments.next().context("usage: fill [--no-tokens] CLUSTER EXCHANGES [BLOCK [PEOPLE]]")?.into();
     let mut number = |default: Option<usize>| match arguments.next() {
         Some(text) => text.parse().with_context(|| format!("a number expected, {text} found")),
         None => default.context("how many exchanges?"),
@@ -17,7 +20,9 @@ async fn main() -> anyhow::Result<()> {
     let (exchanges, block, people) = (number(None)?, number(Some(64))?, number(Some(1000))?);
     let threads = std::thread::available_parallelism()?.get();
     let started = Instant::now();
-    let filled = fill(&folder, Filling { exchanges, block, people, threads }).await?;
+    let filling = Filling { exchanges, block, people, threads };
+    let filled =
+        if has_tokens { fill_with_tokens(&folder, filling).await? } else { fill(&folder, filling).await? };
     println!(
         "{} exchanges in {:.1} s; on each node {} bytes of ledger and {} of witness: {:.0} for each exchange",
         filled.exchanges,

@@ -213,7 +213,7 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<Demand> {
         recipient: Recipient { address: recipient.address().clone(), key: Some(recipient.key_id()) },
         content: Digest::new(content),
         created,
-        expires: created.plus(LIFETIME),
+        expires: created.plus(LIFETIME.min(trust.view().parameters().longest_lifetime)),
     })?;
     let nro = sender.sign(Nro { terms, sealed: Digest::of(&content) })?;
     let nrr = recipient.sign(Nrr(Answer::to(&nro)))?;

@@ -16,7 +16,6 @@ mod people;
 pub mod postfix;
 mod proofs;
 pub mod release;
-pub mod report;
 pub mod rogue;
 pub mod stage;
 pub mod world;

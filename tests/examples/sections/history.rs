@@ -1,10 +1,9 @@
-//! Measures `backup verify` and a newcomer's catch-up beside their cryptographic bound, and writes that section of a
-//! page: `history PAGE [SMALL LARGE]`, where the last two are numbers of exchanges.
+//! `backup verify` and a newcomer's catch-up beside their cryptographic bound.
 
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::BufReader;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,33 +17,19 @@ use fairpost_proto::evidence_log::{EncodedToken, Reader, Record};
 use fairpost_proto::threshold::{Message, Token};
 use fairpost_proto::view::View;
 use fairpost_proto::vote::Vote;
-use fairpost_tests::report::{median, profile, put_section};
-use fairpost_tests::{Cluster, Filling, Settings, begun, binary, fill_with_tokens, peak_memory};
+use fairpost_tests::{Cluster, Settings, begun, binary, peak_memory};
 use rand::rngs::OsRng;
 
-/// How often each rate is measured.
-const TURNS: usize = 3;
-/// So many exchanges are in an entry.
-const BLOCK: usize = 64;
-/// So many people send and receive them.
-const PEOPLE: usize = 1000;
+use super::{BLOCK, CLIENTS, LOAD_SECONDS, PEOPLE, TURNS, cores, filled, foreground_rate, launch, median};
+
 /// So many exchanges each core verifies for the bound, with their tokens in batches of [`BATCH`].
 const SAMPLE: usize = 4096;
 const BATCH: usize = 1024;
-/// The foreground load.
-const CLIENTS: usize = 64;
-const LOAD_SECONDS: u64 = 5;
 /// How often a member is asked what it holds, and how long that may stay the same.
 const POLL: Duration = Duration::from_millis(100);
 const STALLED: Duration = Duration::from_secs(600);
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let mut arguments = std::env::args().skip(1);
-    let page: PathBuf = arguments.next().context("usage: history PAGE [SMALL LARGE]")?.into();
-    let mut number = |default: usize| arguments.next().map_or(Ok(default), |number| number.parse());
-    let (small, large) = (number(100_000)?, number(1_000_000)?);
-
+pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String> {
     let mut cluster = Box::pin(archived(small)).await?;
     let (bound, verify) = tokio::task::block_in_place(|| backup(&cluster, small))?;
     let first = Box::pin(catch_up(&mut cluster)).await?;
@@ -55,18 +40,14 @@ async fn main() -> anyhow::Result<()> {
 
     let mut text = format!(
         "## History\n\n\
-         `cargo run --release -p fairpost-tests --example history -- docs/performance.md {small} {large}` measures this \
-         in one run, after `cargo build --release`. Here: `{}` profile, {} cores ({}), which all servers share. Every \
+         Every \
          exchange has its token and the votes of a quorum; an entry has {BLOCK} exchanges, and there are {PEOPLE} \
          people.\n\n\
          The **bound** is the rate of the cryptography alone on all cores: the Ed25519 signatures of NRO, receipt and \
          votes, the token's decompression and subgroup check, its hash to the curve, and one pairing equation for \
          {BATCH} tokens. The bound and `backup verify` are the medians of {TURNS} alternating turns.\n\n\
          | | exchanges | exchanges/s | of the bound | peak memory (MB) |\n| --- | --: | --: | --: | --: |\n\
-         | the bound | | {bound:.0} | | |\n",
-        profile()?,
-        cores(),
-        processor(),
+         | the bound | | {bound:.0} | | |\n"
     );
     let newcomer = "a newcomer's catch-up";
     for (name, size, run) in
@@ -76,8 +57,7 @@ async fn main() -> anyhow::Result<()> {
         writeln!(text, "| {name} | {size} | {:.0} | {share:.0}% | {megabytes:.0} |", run.rate)?;
     }
     writeln!(text, "\n{foreground}")?;
-    print!("{text}");
-    put_section(&page, &text)
+    Ok(text)
 }
 
 /// What one process did.
@@ -89,26 +69,12 @@ struct Run {
     peak: u64,
 }
 
-fn cores() -> usize {
-    thread::available_parallelism().map_or(1, usize::from)
-}
-
-fn processor() -> String {
-    let info = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let name = info.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));
-    name.map_or("unknown processor", |(_, name)| name.trim()).to_owned()
-}
-
 /// A cluster in epoch 1 whose members have all archived an epoch 0 of so many exchanges.
 async fn archived(exchanges: usize) -> anyhow::Result<Cluster> {
     eprintln!("filling a cluster with {exchanges} exchanges");
-    let mut cluster = Cluster::make(Settings { skew_millis: 2000, patient: true, ..Settings::default() })?;
-    fill_with_tokens(&cluster.path(), Filling { exchanges, block: BLOCK, people: PEOPLE, threads: cores() })
-        .await?;
-    (0..4).try_for_each(|member| cluster.launch(member))?;
-    for member in 0..4 {
-        cluster.ready(member).await?;
-    }
+    let settings = Settings { skew_millis: 2000, patient: true, ..Settings::default() };
+    let mut cluster = filled(settings, exchanges, true).await?;
+    launch(&mut cluster).await?;
     eprintln!("archiving them");
     begun(&cluster.change(&["key", "refresh"]).await?).await;
     for member in 0..4 {
@@ -172,19 +138,12 @@ async fn catch_up(cluster: &mut Cluster) -> anyhow::Result<Run> {
 
 /// The rate of new verdicts without a catch-up and during one, as a sentence.
 async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
-    let turn = async |cluster: &Cluster| {
-        let words = format!("bench --clients {CLIENTS} --seconds {LOAD_SECONDS} --no-proof -o json");
-        let ended = cluster.ctl(&words).await?;
-        ensure!(ended.code == Some(0), "{ended:?}");
-        let report: serde_json::Value = serde_json::from_slice(&ended.out)?;
-        report.get("exchanges_per_second").and_then(serde_json::Value::as_f64).context("no rate")
-    };
     // The first turn warms connections and caches up: right after a change they are cold.
     let load = async |cluster: &Cluster| {
-        turn(cluster).await?;
+        foreground_rate(cluster).await?;
         let mut rates = Vec::new();
         for _ in 0..TURNS {
-            rates.push(turn(cluster).await?);
+            rates.push(foreground_rate(cluster).await?);
         }
         anyhow::Ok(median(rates))
     };

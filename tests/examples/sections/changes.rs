@@ -1,37 +1,28 @@
-//! Measures changes, upgrades and backups, and writes that section of a page: `changes PAGE [EXCHANGES]`.
+//! Reconfigurations, upgrades and backups.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::release::{RELEASED, Release};
-use fairpost_tests::report::{median, profile, put_section};
 use fairpost_tests::{Cluster, People, Settings, begun, bytes_in, has_archived, open, run};
 
-const HEADING: &str = "## Changes and backups\n";
-/// How often each thing is measured.
-const TURNS: usize = 3;
+use super::{TURNS, filled, launch, median};
+
 /// So many mails are open at any time.
 const OPEN: usize = 200;
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let mut arguments = std::env::args().skip(1);
-    let page: PathBuf = arguments.next().context("usage: changes PAGE [EXCHANGES]")?.into();
-    let exchanges = arguments.next().map_or(Ok(10_000), |number| number.parse())?;
-    let profile = profile()?;
+pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
     let mut text = format!(
-        "{HEADING}\n`cargo run -p fairpost-tests --example changes -- docs/performance.md` measures this, as `make bench` does for release. \
-         Here: `{profile}` profile, {} cores; the medians of {TURNS} turns stand here. One client opens one mail after the other, \
-         each {OPEN} mails after it was sealed: from before `key refresh` until the old shares are erased. \
-         The hand-over takes the longer, the more the cluster has decided; mails that are sealed after it has begun don't wait for it.\n\n\
+        "## Changes and backups\n\nOne client opens one mail after the other, each {OPEN} mails after it was sealed, from \
+         before `key refresh` until the old shares are erased. The hand-over takes longer the more the cluster has \
+         decided; mails that are sealed after it has begun don't wait for it. These are the medians of {TURNS} turns.\n\n\
          | servers | exchanges before | from `key refresh` to the end of `change apply` (s) | longest pause between two verdicts (s) |\n\
-         | --- | --: | --: | --: |\n",
-        std::thread::available_parallelism()?
+         | --- | --: | --: | --: |\n"
     );
     for (servers, before) in [(4, 0), (4, exchanges), (10, 0)] {
         let (mut changes, mut pauses) = (Vec::new(), Vec::new());
@@ -44,8 +35,7 @@ async fn main() -> anyhow::Result<()> {
     }
     text.push_str(&Box::pin(upgrades()).await?);
     text.push_str(&Box::pin(backups(exchanges)).await?);
-    print!("{text}");
-    put_section(&page, &text)
+    Ok(text)
 }
 
 /// What `work` gives, and the most seconds between two verdicts meanwhile.
@@ -78,13 +68,12 @@ async fn under_load<T>(
 
 /// A cluster that has decided so many exchanges.
 async fn worked(nodes: usize, exchanges: usize) -> anyhow::Result<Cluster> {
-    let cluster = Cluster::start(Settings { nodes, skew_millis: 2000, ..Settings::default() }).await?;
-    // A command may take only so long.
-    for _ in 0..exchanges / 2000 {
-        let dir = cluster.path();
-        timed(&format!("bench --dir {} --clients 64 --exchanges 2000 --no-proof --warm-up 0", dir.display()))
-            .await?;
+    let settings = Settings { nodes, skew_millis: 2000, ..Settings::default() };
+    if exchanges == 0 {
+        return Cluster::start(settings).await;
     }
+    let mut cluster = filled(settings, exchanges, true).await?;
+    launch(&mut cluster).await?;
     Ok(cluster)
 }
 

@@ -1,0 +1,98 @@
+//! What background work leaves of the foreground's rate: missing tokens, a backup, and retention.
+
+use std::fmt::Write as _;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use fairpost_tests::{Cluster, Settings, binary};
+use tokio::process::Command;
+
+use super::{CLIENTS, TURNS, filled, foreground_rate, launch, median};
+
+/// Longer than a run of the load, whose exchanges must not expire.
+const LIFETIME_SECONDS: u64 = 40;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Work {
+    Nothing,
+    Tokens,
+    Backup,
+    Retention,
+}
+
+pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
+    let short = Settings {
+        grace_millis: 1000,
+        longest_lifetime_seconds: LIFETIME_SECONDS,
+        retention_seconds: LIFETIME_SECONDS + 1,
+        ..Settings::default()
+    };
+    let mut expiring = filled(short, exchanges * 4, true).await?;
+    let due = Instant::now() + Duration::from_secs(short.retention_seconds);
+    let mut complete = filled(Settings::default(), exchanges, true).await?;
+    let mut lacking = filled(Settings::default(), exchanges, false).await?;
+    tokio::time::sleep_until(due.into()).await;
+    let mut rows = [
+        (Work::Nothing, "none", Vec::new()),
+        (Work::Tokens, "making missing tokens", Vec::new()),
+        (Work::Backup, "`backup save` on the same machine", Vec::new()),
+        (Work::Retention, "dropping evidence after the retention period", Vec::new()),
+    ];
+    for _ in 0..TURNS {
+        for (work, _, rates) in &mut rows {
+            let cluster = match work {
+                Work::Nothing | Work::Backup => &mut complete,
+                Work::Tokens => &mut lacking,
+                Work::Retention => &mut expiring,
+            };
+            rates.push(Box::pin(rate_beside(cluster, *work)).await?);
+        }
+    }
+    let mut text = format!(
+        "## Background work\n\n{CLIENTS} clients load a cluster that has {exchanges} exchanges to work through, and four \
+         times as many for retention. Each rate is the median of {TURNS} alternating turns. [History](#history) has the \
+         rate during a catch-up.\n\n| background work | verdicts/s | of the rate without |\n| --- | --: | --: |\n"
+    );
+    let rows = rows.map(|(_, name, rates)| (name, median(rates)));
+    let [(_, without), ..] = rows;
+    for (name, rate) in rows {
+        writeln!(text, "| {name} | {rate:.0} | {:.2} |", rate / without)?;
+    }
+    Ok(text)
+}
+
+/// The cluster runs only for its turn: its background work would slow the others.
+async fn rate_beside(cluster: &mut Cluster, work: Work) -> anyhow::Result<f64> {
+    launch(cluster).await?;
+    let rate = tokio::select! {
+        rate = foreground_rate(cluster) => rate?,
+        failed = save_backups(cluster), if work == Work::Backup => return failed,
+    };
+    let metrics = cluster.metrics(0).await?;
+    let is_zero = |name: &str| metrics.lines().any(|line| line.strip_prefix(name) == Some(" 0"));
+    ensure!(
+        work != Work::Tokens || !is_zero("fairpost_proofs_missing"),
+        "no token was missing: fill in more"
+    );
+    ensure!(
+        work != Work::Retention || !is_zero("fairpost_evidence_dropped_total"),
+        "no evidence was dropped"
+    );
+    for member in 0..4 {
+        cluster.stop(member).await?;
+    }
+    Ok(rate)
+}
+
+/// Saves one full backup after the other. Returns only if one fails.
+async fn save_backups(cluster: &Cluster) -> anyhow::Result<f64> {
+    loop {
+        let backup = tempfile::tempdir_in(cluster.path())?;
+        let mut save = Command::new(binary("fairpostctl"));
+        save.args(["backup", "save", "--timeout", "20", "--dir"]).arg(cluster.path()).arg(backup.path());
+        let status = save.stdout(Stdio::null()).kill_on_drop(true).status().await?;
+        // With 2 the newest verdicts lacked their tokens.
+        ensure!(matches!(status.code(), Some(0 | 2)), "backup save: {status}");
+    }
+}

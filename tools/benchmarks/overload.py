@@ -1,0 +1,105 @@
+"""Goodput and latency beyond saturation, on good and bad hosts, beside etcd and beside an earlier version."""
+
+import contextlib
+import pathlib
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+
+from . import hosts
+from .servers import Cluster, Etcd, Report, say, start, stopping, until
+
+# Offered loads in multiples of the peak rate, and numbers of clients in multiples of those that saturate.
+RATES = (0.5, 1, 3, 10, 30)
+CLIENTS = (1, 10, 30)
+# How long the clock runs, after how many seconds of load.
+SECONDS, WARM_UP = 8, 4
+LOAD = ("--people", 250, "--connections", 16, "--no-proof")
+
+Host = Callable[[Cluster], AbstractContextManager[None]]
+# Each host, and how many clients saturate a cluster on it.
+HOSTS: dict[str, tuple[Host, int]] = {
+    "quiet": (lambda _: contextlib.nullcontext(), 128),
+    "starved": (lambda _: hosts.starved(), 32),
+    "slow disk": (lambda cluster: hosts.slow_disk(cluster.members()[cluster.leader()]), 128),
+}
+
+
+@contextlib.contextmanager
+def on_one_core(binaries: pathlib.Path, directory: pathlib.Path) -> Iterator[Cluster]:
+    cluster = Cluster.create(binaries, directory)
+    library = hosts.slow_disk_library(directory)
+    with cluster.running(lambda member: {"LD_PRELOAD": str(library), "SLOW_FSYNC": str(member / "slow")}):
+        hosts.pin(cluster.servers)
+        yield cluster
+
+
+def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
+    """Closed and open loops on one kind of host."""
+    host, saturating = HOSTS[name]
+    say(f"overload: {name}")
+    with on_one_core(binaries, directory / name.replace(" ", "-")) as cluster, host(cluster):
+
+        def load(*options: object) -> Report:
+            return cluster.load(*options, *LOAD, "--seconds", SECONDS, "--warm-up", WARM_UP, prefix=hosts.APART)
+
+        term = cluster.highest("fairpost_term")
+        closed = [load("--clients", saturating * times) for times in CLIENTS]
+        capacity = closed[0]["exchanges_per_second"]
+        opened = [load("--rate", max(round(capacity * times), 1)) for times in RATES]
+        elections, eras = cluster.highest("fairpost_term") - term, cluster.highest("fairpost_era")
+        return {"closed": closed, "open": opened, "elections": elections, "eras": eras}
+
+
+def etcd_sweep(members: Etcd) -> Report:
+    say("overload: etcd, starved")
+    hosts.pin(members.servers)
+    with hosts.starved():
+        capacity = members.load(128, SECONDS, prefix=hosts.APART)["puts_per_second"]
+        rates = (max(round(capacity * times), 1) for times in RATES)
+        return {"open": [members.load(f"{rate}/s", SECONDS, prefix=hosts.APART) for rate in rates]}
+
+
+def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, seconds: int) -> Report:
+    """The host turns bad while so many clients run. Counts by the servers' metrics: the load may give up."""
+    command = Cluster(generator, cluster.directory, cluster.base).ctl
+    load = [*hosts.APART, *command("bench", "--clients", clients, *LOAD, "--exchanges", 3 * clients + 8000)]
+
+    def verdicts() -> list[float]:
+        name = "fairpost_verdicts_total"
+        return [sum(value for key, value in member.items() if key.startswith(name)) for member in cluster.metrics()]
+
+    with stopping(start(load, cluster.directory / "load.log")) as running:
+        # It warms up with four exchanges for each client.
+        until("the load", lambda: sum(verdicts()) > 4 * clients + 300, [running], 300)
+        term = cluster.highest("fairpost_term")
+        with host(cluster):
+            began, last, made = time.monotonic(), verdicts(), 0.0
+            while time.monotonic() < began + seconds:
+                time.sleep(5)
+                now = verdicts()
+                # An era restarts the counters.
+                made += sum(after - before if after >= before else after for before, after in zip(last, now))
+                last = now
+            rate = made / (time.monotonic() - began)
+    eras = cluster.highest("fairpost_era")
+    elections = None if eras else cluster.highest("fairpost_term") - term
+    say(f"  {rate:.1f} verdicts/s, {elections} elections, {eras} eras")
+    return {"verdicts_per_second": rate, "elections": elections, "eras": eras}
+
+
+def recipes(versions: dict[str, pathlib.Path], directory: pathlib.Path, seconds: int) -> list[Report]:
+    """Each version by turns. The last one's `fairpostctl` makes the load."""
+    cases: list[tuple[str, int, Host]] = [
+        ("starved", 32, lambda _: hosts.starved()),
+        ("starved", 1000, lambda _: hosts.starved()),
+        ("frozen", 8, lambda cluster: hosts.freezing(cluster.servers)),
+    ]
+    results: list[Report] = []
+    for name, clients, host in cases:
+        for version, binaries in versions.items():
+            say(f"{version}: {name} with {clients} clients")
+            with on_one_core(binaries, directory / f"recipe-{len(results)}") as cluster:
+                result = sudden(cluster, list(versions.values())[-1], clients, host, seconds)
+            results.append(result | {"version": version, "host": name, "clients": clients, "seconds": seconds})
+    return results

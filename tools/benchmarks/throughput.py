@@ -1,0 +1,72 @@
+"""The ordinary path: Fairpost and etcd by the number of clients, and Fairpost as it grows."""
+
+import contextlib
+import pathlib
+import time
+from collections.abc import Iterator
+
+from .servers import TIMEOUT, Cluster, Etcd, Report, cpu_seconds, free_ports, say, until
+
+# Servers are idle when together they use less than this part of a core for so many seconds.
+IDLE = (0.2, 3)
+
+
+def fairpost(cluster: Cluster, clients: list[int], seconds: int) -> list[Report]:
+    say(f"Fairpost with {clients} clients")
+    with cluster.running():
+        return [cluster.load("--clients", count, "--seconds", seconds) for count in clients]
+
+
+def etcd(members: Etcd, clients: list[int], seconds: int) -> list[Report]:
+    say(f"etcd with {clients} clients")
+    return [members.load(count, seconds) for count in clients]
+
+
+def disk_bytes(cluster: Cluster) -> int:
+    """What the largest member's data take on the disk, as `du` counts."""
+    return max(sum(path.lstat().st_blocks * 512 for path in (member / "data").rglob("*")) for member in cluster.members())
+
+
+def wait_until_idle(clusters: list[Cluster]) -> None:
+    """Waits for the compactions that filling has left behind."""
+    servers = [server for cluster in clusters for server in cluster.servers]
+    part, seconds = IDLE
+
+    def is_idle() -> bool:
+        before = sum(map(cpu_seconds, servers))
+        time.sleep(seconds)
+        return sum(map(cpu_seconds, servers)) - before < part * seconds
+
+    until("idle servers", is_idle, servers, 5 * TIMEOUT)
+
+
+@contextlib.contextmanager
+def all_running(clusters: list[Cluster]) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        for cluster in clusters:
+            stack.enter_context(cluster.running())
+        yield
+
+
+def growth(binaries: pathlib.Path, directory: pathlib.Path, sizes: list[int], rounds: int, seconds: int) -> list[Report]:
+    """The same load on clusters with few and with many exchanges, by turns."""
+    base, clusters, results = free_ports(), [], []
+    for number, exchanges in enumerate(sizes):
+        cluster = Cluster.create(binaries, directory / f"growth-{number}", base + 200 * number)
+        cluster.fill(exchanges)
+        clusters.append(cluster)
+        result: Report = {"exchanges": exchanges, "disk_bytes": disk_bytes(cluster), "rounds": []}
+        results.append(result)
+    with all_running(clusters):
+        wait_until_idle(clusters)
+    # Restarted, since a process keeps some of the memory that compactions took.
+    with all_running(clusters):
+        turns = list(zip(clusters, results, strict=True))
+        for _ in range(rounds):
+            for result in results:
+                result["rounds"].append({})
+            for clients in (64, 1):
+                for cluster, result in turns:
+                    result["rounds"][-1][str(clients)] = cluster.load("--clients", clients, "--seconds", seconds)
+            turns.reverse()
+    return results
