@@ -1,0 +1,26 @@
+// What a file is, by its first bytes. File names and media types are not trusted to survive.
+
+import { ascii, type Bytes, hex } from "../bytes.ts";
+import { MAGIC } from "../protocol/sealed.ts";
+
+export type Kind = "proof" | "sealed" | "pdf" | Closed;
+/** Formats that another program has to open first. "wrapped" is S/MIME, PGP or Outlook's TNEF. */
+export type Closed = "outlook" | "zip" | "wrapped";
+
+export const HEAD = 1024;
+/** The OIDs of CMS signed and enveloped data. */
+const CMS = /^30(..){1,20}06092a864886f70d01070[23]/;
+
+export function kindOf(bytes: Bytes): Kind | undefined {
+  const [text, start] = [ascii(bytes.subarray(0, HEAD)), hex(bytes.subarray(0, 32))];
+  if (/^[ \t\n\f\r]*%PDF-/.test(text)) return "pdf";
+  if (text.startsWith(MAGIC)) return "sealed";
+  if (/^.{3}fairpost\/(proof|fraud|posted|misconduct)\//s.test(text)) return "proof";
+  if (start.startsWith("d0cf11e0a1b11ae1")) return "outlook";
+  if (start.startsWith("504b0304")) return "zip";
+  if (start.startsWith("789f3e22") || CMS.test(start) || text.includes("-----BEGIN PGP MESSAGE")) return "wrapped";
+  return undefined;
+}
+
+export const isClosed = (kind: Kind | undefined): kind is Closed =>
+  kind === "outlook" || kind === "zip" || kind === "wrapped";

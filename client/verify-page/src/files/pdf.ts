@@ -1,0 +1,120 @@
+// Takes proofs and sealed mails out of a PDF, in one pass over its streams.
+//
+// A stream is never inside an object stream (ISO 32000-1 §7.5.7), so neither cross-reference tables nor references
+// need to be followed, and incremental updates are read like the rest. Nothing that is printed on a page is read.
+
+import { Unzlib } from "fflate";
+
+import { ascii, type Bytes } from "../bytes.ts";
+import { Rejection } from "../errors.ts";
+import { HEAD, kindOf } from "./kind.ts";
+import { type Budget, MAX_PDF } from "./limits.ts";
+
+/** Compressed bytes per step. Deflate expands them about a thousandfold at most. */
+const STEP = 4096;
+/** Less compressed data than this is never too slow, so a busy device does not reject an ordinary certificate. */
+const UNTIMED = 64 * 1024;
+
+interface Stream {
+  dictionary: string;
+  start: number;
+  end: number;
+}
+
+/** The proofs and sealed mails in all revisions of the document. At least one is a proof. */
+export function embeddedFiles(bytes: Bytes, budget: Budget): Bytes[] {
+  if (bytes.length > MAX_PDF) throw new Rejection("tooLarge");
+  const { streams, isEncrypted } = scan(ascii(bytes), budget);
+  if (isEncrypted) throw new Rejection("pdfEncrypted");
+  const files: Bytes[] = [];
+  let compressed = 0;
+  for (const { dictionary, start, end } of streams) {
+    let content = bytes.subarray(start, end);
+    if (/\/Filter\b(?!\s*\[\s*\])/.test(dictionary)) {
+      if (!/\/(EmbeddedFile|Params|DL)\b/.test(dictionary)) continue;
+      const isFlate = /\/Filter\s*(\/FlateDecode|\[\s*\/FlateDecode\s*\])/.test(dictionary);
+      if (!isFlate || /\/Predictor\s+(?!\s|1\b)/.test(dictionary)) throw new Rejection("pdfEncoding");
+      budget.spend("pdfFiles");
+      compressed += content.length;
+      content = inflate(content, budget, compressed > UNTIMED);
+    }
+    if (isWanted(content)) files.push(content);
+  }
+  if (!files.some((file) => kindOf(file) === "proof")) throw new Rejection("pdfWithoutProof");
+  return files;
+}
+
+const isWanted = (content: Bytes): boolean => ["proof", "sealed"].includes(kindOf(content.subarray(0, 32)) ?? "");
+
+function scan(text: string, budget: Budget): { streams: Stream[]; isEncrypted: boolean } {
+  const streams: Stream[] = [];
+  const integers = new Map<string, number>();
+  const keywords = /obj|stream(?:\r\n?|\n)|trailer|startxref|\/Encrypt\b/g;
+  let [objectStart, isComplete, isEncrypted] = [0, false, false];
+  for (let match = keywords.exec(text); match; match = keywords.exec(text)) {
+    budget.spend("pdfKeywords");
+    const [keyword, after] = [match[0], keywords.lastIndex];
+    const before = text.slice(Math.max(0, match.index - 24), match.index).trimEnd();
+    if (keyword === "obj") {
+      const id = before.endsWith("end") ? undefined : /\b(\d+)\s+\d+$/.exec(before)?.[1];
+      if (id === undefined) continue;
+      [objectStart, isComplete] = [after, false];
+      const integer = /^\s*(\d+)\s+endobj/.exec(text.slice(after, after + 32))?.[1];
+      if (integer) integers.set(id, Number(integer));
+    } else if (keyword === "/Encrypt") {
+      isEncrypted ||= /^\s*(<<|\d+\s+\d+\s+R)/.test(text.slice(after, after + 32));
+    } else if (!keyword.startsWith("stream")) {
+      isComplete = true;
+    } else if (before.endsWith(">>")) {
+      const dictionary = text.slice(Math.max(objectStart, match.index - 4096), match.index);
+      const end = streamEnd(text, after, /\/Length\s+(\d+)\b(?!\s+\d+\s+R)/.exec(dictionary)?.[1]);
+      streams.push({ dictionary, start: after, end });
+      objectStart = keywords.lastIndex = end;
+    }
+  }
+  // Without its end the file may have lost the mail, and the proof would be verified as if there had been none.
+  if (!isComplete) throw new Rejection("pdfDamaged", "the trailer is missing");
+  for (const stream of streams) {
+    // An indirect length may be defined after its stream.
+    const length = integers.get(/\/Length\s+(\d+)\s+\d+\s+R/.exec(stream.dictionary)?.[1] ?? "");
+    if (length !== undefined && endsAt(text, stream.start + length)) stream.end = stream.start + length;
+  }
+  return { streams, isEncrypted };
+}
+
+const endsAt = (text: string, end: number): boolean => /^\s*endstream/.test(text.slice(end, end + 16));
+
+function streamEnd(text: string, start: number, length: string | undefined): number {
+  if (length !== undefined && endsAt(text, start + Number(length))) return start + Number(length);
+  const end = text.indexOf("endstream", start);
+  if (end < 0) throw new Rejection("pdfDamaged", "a stream has no end");
+  return Math.max(start, end - (/\r\n$|[\r\n]$/.exec(text.slice(end - 2, end))?.[0].length ?? 0));
+}
+
+/** The decompressed stream; only its beginning if it is neither a proof nor a sealed mail. */
+function inflate(compressed: Bytes, budget: Budget, isTimed: boolean): Bytes {
+  const chunks: Bytes[] = [];
+  let length = 0;
+  const inflater = new Unzlib((chunk) => {
+    budget.spend("inflatedBytes", chunk.length);
+    if (chunk.length > 0) chunks.push(chunk);
+    length += chunk.length;
+  });
+  for (let at = 0; at < compressed.length; at += STEP) {
+    if (isTimed) budget.checkClock();
+    const hadHead = length >= HEAD;
+    try {
+      inflater.push(compressed.subarray(at, at + STEP), at + STEP >= compressed.length);
+    } catch (error) {
+      throw error instanceof Rejection ? error : new Rejection("pdfDamaged", "an attachment does not decompress");
+    }
+    if (!hadHead && length >= HEAD && !isWanted(joined(chunks, length))) break;
+  }
+  return joined(chunks, length);
+}
+
+function joined(chunks: Bytes[], length: number): Bytes {
+  const all = new Uint8Array(length);
+  chunks.reduce((at, chunk) => (all.set(chunk, at), at + chunk.length), 0);
+  return all;
+}

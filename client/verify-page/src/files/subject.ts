@@ -1,0 +1,41 @@
+// The subject of an opened mail (RFC 5322, RFC 2047).
+
+import { ascii, type Bytes, concat, decode, fromBase64, utf8 } from "../bytes.ts";
+import { fromQuotedPrintable } from "./mail.ts";
+
+const WORD = /=\?([\w-]+)(?:\*[\w-]+)?\?([bq])\?([^?\s]*)\?=/gi;
+const MAX_HEADER = 256 * 1024;
+const MAX_SUBJECT = 4096;
+
+/** Absent unless the mail has exactly one: mail programs differ in which of several they show. */
+export function subjectOf(mail: Bytes): string | undefined {
+  const start = ascii(mail.subarray(0, MAX_HEADER));
+  const end = start.search(/(^|\n)\r?\n/);
+  if (end < 0 && mail.length > MAX_HEADER) return undefined;
+  const bytes = mail.subarray(0, end < 0 ? mail.length : end);
+  const header = (decode(bytes, "utf-8") ?? ascii(bytes)).replace(/\r?\n(?=[ \t])/g, "");
+  const [field, ...others] = header.split("\n").filter((line) => /^subject[ \t]*:/i.test(line));
+  if (field === undefined || others.length > 0 || field.length > MAX_SUBJECT) return undefined;
+  return decodeWords(field.slice(field.indexOf(":") + 1).trim());
+}
+
+function decodeWords(text: string): string {
+  // Adjacent words of one charset are decoded together, since some programs split a character between them.
+  const runs: (string | { charset: string; bytes: Bytes; raw: string })[] = [];
+  let at = 0;
+  for (const { 0: raw, 1: charset = "", 2: encoding = "", 3: data = "", index } of text.matchAll(WORD)) {
+    const bytes = /b/i.test(encoding) ? fromBase64(data) : fromQuotedPrintable(utf8(data.replaceAll("_", " ")));
+    if (!bytes) continue;
+    const gap = text.slice(at, index);
+    if (gap.trim() !== "") runs.push(gap);
+    const last = runs.at(-1);
+    if (typeof last === "object" && last.charset === charset) {
+      Object.assign(last, { bytes: concat(last.bytes, bytes), raw: `${last.raw} ${raw}` });
+    } else {
+      runs.push({ charset, bytes, raw });
+    }
+    at = index + raw.length;
+  }
+  const decoded = runs.map((run) => (typeof run === "string" ? run : (decode(run.bytes, run.charset) ?? run.raw)));
+  return decoded.join("") + text.slice(at);
+}

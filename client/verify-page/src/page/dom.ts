@@ -1,0 +1,42 @@
+// The only place where strings enter the document, always as text nodes.
+
+export type Child = Node | string | false | undefined;
+
+/** Shows control characters and bidirectional overrides as their code points, so that they cannot reorder the text. */
+export const visible = (text: string): string =>
+  text.replace(
+    /(?!\t)[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu,
+    (character) => `[U+${character.charCodeAt(0).toString(16).toUpperCase().padStart(4, "0")}]`,
+  );
+
+export function fill<E extends Element>(parent: E, ...children: Child[]): E {
+  const present = children.filter((child) => child !== false && child !== undefined);
+  parent.replaceChildren(...present.map((child) => (typeof child === "string" ? visible(child) : child)));
+  return parent;
+}
+
+export function element<K extends keyof HTMLElementTagNameMap>(
+  tag: K,
+  properties: Partial<Pick<HTMLElement, "className" | "lang">>,
+  ...children: Child[]
+): HTMLElementTagNameMap[K] {
+  return fill(Object.assign(document.createElement(tag), properties), ...children);
+}
+
+/** Somebody else's text, isolated from the direction of the text around it. */
+export const foreign = (text: string): HTMLElement => element("bdi", {}, text);
+
+export const code = (text: string): HTMLElement => element("code", { lang: "en" }, text);
+
+export type Row = [label: string, ...value: Child[]] | false | undefined;
+
+export function table(...rows: Row[]): HTMLElement {
+  const cells = rows.flatMap((row) => (row ? [element("dt", {}, row[0]), element("dd", {}, ...row.slice(1))] : []));
+  return element("dl", {}, ...cells);
+}
+
+export function find<E extends Element>(selector: string, type: new () => E): E {
+  const found = document.querySelector(selector);
+  if (!(found instanceof type)) throw new Error(`the page lacks ${selector}`);
+  return found;
+}

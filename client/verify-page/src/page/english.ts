@@ -1,0 +1,223 @@
+import type { Texts } from "./texts.ts";
+
+const WHO = "who used the recipient's key: the authority named above vouches that it belongs to the address.";
+const SENT = "that the mail was sent, or that it arrived.";
+const AGAIN = "Ask for the file again, and choose it exactly as it arrived.";
+const NOTHING = "The proof was altered or forged, and proves nothing.";
+const ATTACHMENT = "Open it in your mail program, save the attachment, and choose that.";
+
+export const ENGLISH: Texts = {
+  locale: "en-GB",
+  fixed: {
+    title: "Verify a certified e-mail",
+    intro:
+      "This page checks a Fairpost delivery certificate or proof on your device. It uploads nothing and works offline.",
+    summaryOnly:
+      "The visible page of a PDF certificate is only a summary, and anybody could print one. " +
+      "What counts is the proof inside the file, which is checked here.",
+    limits: "Size limits: PDF 96 MiB, saved mail 160 MiB, proof 9 MiB, trust file 12 MiB.",
+    drop: "or drop it here",
+    trustTitle: "1. Which servers you trust",
+    trustHelp:
+      "A trust file (cluster.trust) identifies the cluster, the group of servers that decides on deliveries. " +
+      "Get it from their operators, not from whoever gave you the certificate.",
+    evidenceTitle: "2. The certificate or proof",
+    evidenceHelp: "A PDF certificate, a proof file, or the saved e-mail that has one attached.",
+    mailTitle: "3. The sealed mail (optional)",
+    mailHelp: "Needed only to check the content, if the certificate or proof does not include the mail.",
+  },
+  choose: { trust: "Choose trust file", evidence: "Choose certificate or proof", mail: "Choose sealed mail" },
+  remove: (name) => `Remove ${name}`,
+  working: "Checking…",
+  trust: {
+    none: "No cluster is trusted yet.",
+    user: (file) => `Your trust file ${file}`,
+    provider: (host) =>
+      host ? `The provider that serves this page, ${host}` : "The provider from which this copy of the page was saved",
+    providerAdvice: "To be independent of this provider, choose a trust file of your own.",
+  },
+  status: { valid: "The proof is valid", invalid: "The proof is not valid", unchecked: "Not verified" },
+  outcomes: {
+    released: {
+      heading: "Delivered",
+      sentence: (from, to) => `${to} accepted this mail from ${from} before the deadline, and signed a receipt for it.`,
+      time: "Accepted",
+      notProved: ["that anybody read the mail, or agrees with it;", WHO],
+    },
+    refused: {
+      heading: "Not delivered: refused",
+      sentence: (from, to) => `${to} declined this mail from ${from}, and signed the refusal.`,
+      time: "Refused",
+      notProved: ["that the recipient knew what the mail says;", WHO],
+    },
+    withdrawn: {
+      heading: "Not delivered: withdrawn",
+      sentence: (from, to) =>
+        `This mail from ${from} to ${to} was withdrawn with the sender's key before it was accepted.`,
+      time: "Withdrawn",
+      notProved: ["why it was withdrawn;", SENT],
+    },
+    expired: {
+      heading: "Not delivered: not accepted in time",
+      sentence: (from, to) => `No acceptance of this mail from ${from} to ${to} was recorded before the deadline.`,
+      time: "Expiry recorded",
+      notProved: [SENT],
+    },
+    fraud: {
+      heading: "Not delivered: fraud by the sender",
+      sentence: (from, to) =>
+        `${to} accepted this mail in time, but ${from} had sealed something other than it signed.`,
+      time: "Accepted",
+      notProved: ["that any content reached the recipient;", "whether the sender did this on purpose."],
+    },
+    posting: {
+      heading: "Posted",
+      sentence: (from, to) => `The servers confirm that they were shown this signed mail from ${from} to ${to}.`,
+      time: "Posted no later than",
+      notProved: ["that the mail arrived, or was accepted;", "what the mail says."],
+    },
+  },
+  accepted: "Accepted; content not checked",
+  content: {
+    shown: "Checked: the mail opens to exactly what the sender signed.",
+    absent: "Not checked. Choose the sealed mail in step 3 to see what was delivered.",
+    locked: "Not checked: this proof does not open the mail. Either party can supply one that does.",
+    shut: "Nobody can open this mail.",
+    fraud: "The sealed mail does not open to what the sender signed.",
+    posted: "The sealed mail is the one that was posted. A proof of posting does not open it.",
+    postedUnseen: "A proof of posting does not show the content.",
+  },
+  misconduct: {
+    heading: "Misconduct by a server",
+    one: "This server signed two statements that contradict each other. An honest server never does that.",
+    several: (least) =>
+      `At least ${least} servers signed two different verdicts on one mail. The proof does not name them.`,
+    notProved: ["that any mail was delivered."],
+  },
+  labels: {
+    from: "From",
+    to: "To",
+    subject: "Subject",
+    content: "Content",
+    deadline: "Deadline",
+    sealed: "Sealed, by the sender's clock",
+    senderCa: "Sender identified by",
+    recipientCa: "Recipient identified by",
+    servers: "Confirmed by",
+    cluster: "Trusted cluster",
+    clusterId: "Cluster ID",
+    trustSource: "Source of trust",
+    exchange: "Exchange ID",
+    size: "Size of the mail",
+    sha256: "SHA-256 of the mail",
+    culprit: "Server",
+    about: "Both are about",
+    first: "One statement",
+    second: "The other",
+    file: "File",
+    claimedCluster: "The proof names cluster",
+    basis: "What this rests on",
+    notProved: "What it does not prove",
+    details: "Technical details",
+    download: "Save the mail (.eml)",
+  },
+  nobody: "nobody: the recipient signed nothing",
+  servers: (signed, all) => `${signed} of ${all} servers:`,
+  bytes: (count) => `${count} bytes`,
+  pdfNote:
+    "This result comes from the proof inside the PDF. The PDF's visible page and any seal on it were not checked. " +
+    "If the page says something else, rely on this result.",
+  causes: {
+    trust: ["The deciding servers are unknown", `The proof does not say who the cluster's members were. ${NOTHING}`],
+    nro: [
+      "The sender's signature is not valid",
+      `The sender's signature, certificate or terms fail the check. ${NOTHING}`,
+    ],
+    evidence: ["The receipt, refusal or withdrawal is not valid", NOTHING],
+    votes: [
+      "The servers' votes are not valid",
+      `They do not show that enough servers recorded this verdict. ${NOTHING}`,
+    ],
+    token: ["The cluster's signature is not valid", `The cluster did not sign this verdict on this mail. ${NOTHING}`],
+    opening: [
+      "The sealed mail does not fit the proof",
+      `One of the two is damaged, or they do not belong together. ${AGAIN}`,
+    ],
+    damagedProof: [
+      "The proof is damaged",
+      `It is incomplete, was altered, or was converted like a text file. ${AGAIN}`,
+    ],
+    otherCluster: [
+      "The proof is from another cluster",
+      "You do not trust the servers that it names, and anybody can set up servers. " +
+        "If you have reason to trust them, get their trust file from their operators.",
+    ],
+    noTrust: [
+      "A trust file is needed",
+      "Choose one in step 1. The proof names its own cluster, but that is not enough: a forger could name one, too.",
+    ],
+    otherMail: ["The sealed mail is not the one in the proof", "It is another mail, or it was altered or cut short."],
+    garbage: [
+      "The mail does not open to what the sender signed",
+      "The sender sealed something else, so this is no proof of delivery.",
+    ],
+    noFraud: ["The claim of fraud is false", "The mail opens to exactly what the sender signed."],
+    fraudUnseen: [
+      "The sealed mail is needed",
+      "This file claims fraud by the sender. Choose the sealed mail in step 3.",
+    ],
+    posting: ["The servers' confirmations are not valid", NOTHING],
+    misconduct: ["No misconduct is proved", "The statements are not genuine, or do not contradict each other."],
+    empty: ["The file is empty", AGAIN],
+    unreadable: ["The file cannot be read", "It may be a folder, or was moved or changed. Choose it again."],
+    tooLarge: [
+      "The file is too large",
+      "The limits are at the foot of this page. If it is a mail, save the attachment alone.",
+    ],
+    tooComplex: [
+      "The file takes too much work to read",
+      `It has far more parts or compressed data than a certificate. ${AGAIN}`,
+    ],
+    several: [
+      "There is more than one",
+      "Several different files were given, or are inside this one. Choose the one that is meant.",
+    ],
+    noProof: [
+      "No certificate or proof was found",
+      "Choose the PDF certificate, the proof file, or the e-mail that has one attached.",
+    ],
+    proofAsText: [
+      "The proof was converted to text",
+      `A proof is a binary file, and this one was saved or encoded as text. ${AGAIN}`,
+    ],
+    isTrust: ["This is a trust file", "It belongs in step 1, and only if it comes from a source that you trust."],
+    isSealed: ["This is a sealed mail", "It belongs in step 3. Step 2 takes the certificate or proof."],
+    noSealed: [
+      "No sealed mail was found",
+      "Choose the certified e-mail as it arrived, or its attachment message.fairpost.",
+    ],
+    notTrust: ["This is not a trust file", "A trust file is a text with the line BEGIN FAIRPOST CLUSTER TRUST."],
+    damagedTrust: ["The trust file is damaged", AGAIN],
+    trustWithProof: [
+      "A proof cannot vouch for itself",
+      "This file contains a certificate or proof, which belongs in step 2. Get the trust file from the cluster's operators.",
+    ],
+    outlook: ["This is an Outlook or Office file", ATTACHMENT],
+    zip: ["This is a zip archive", "Unpack it, and choose the file inside."],
+    wrapped: ["The mail is encrypted or packed", `It uses S/MIME, PGP or Outlook's winmail.dat. ${ATTACHMENT}`],
+    pdfDamaged: ["The PDF is damaged, or its end is missing", AGAIN],
+    pdfEncrypted: ["The PDF is encrypted", `It was saved with a password or with restrictions. ${AGAIN}`],
+    pdfEncoding: [
+      "The PDF was saved in another form",
+      `Its attachments use an encoding that this page does not read. ${AGAIN}`,
+    ],
+    pdfWithoutProof: [
+      "This PDF has no proof inside",
+      `It is another document, or a certificate that was printed, scanned or exported. Its page proves nothing. ${AGAIN}`,
+    ],
+    failure: [
+      "The check could not be completed",
+      "This says nothing about the proof. Try a current browser, or the command fairpost verify.",
+    ],
+  },
+};

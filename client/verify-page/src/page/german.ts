@@ -1,0 +1,249 @@
+import type { Texts } from "./texts.ts";
+
+const WHO =
+  "wer den Schlüssel des Empfängers benutzt hat: Die oben genannte Stelle bürgt dafür, dass er zur Adresse gehört.";
+const SENT = "dass die E-Mail abgeschickt wurde oder ankam.";
+const AGAIN = "Lassen Sie sich die Datei erneut geben, und wählen Sie sie unverändert aus.";
+const NOTHING = "Der Beweis wurde verändert oder gefälscht und beweist nichts.";
+const ATTACHMENT = "Öffnen Sie die Datei in Ihrem E-Mail-Programm, speichern Sie den Anhang, und wählen Sie diesen.";
+
+export const GERMAN: Texts = {
+  locale: "de-DE",
+  fixed: {
+    title: "E-Mail-Einschreiben prüfen",
+    intro:
+      "Diese Seite prüft einen Nachweis oder Beweis von Fairpost auf Ihrem Gerät. Sie lädt nichts hoch und braucht kein Netz.",
+    summaryOnly:
+      "Die sichtbare Seite eines PDF-Nachweises fasst nur zusammen, und jeder könnte eine solche drucken. " +
+      "Es zählt der Beweis in der Datei, der hier geprüft wird.",
+    limits: "Höchstgrößen: PDF 96 MiB, gespeicherte E-Mail 160 MiB, Beweis 9 MiB, Vertrauensdatei 12 MiB.",
+    drop: "oder hier ablegen",
+    trustTitle: "1. Welchen Servern Sie vertrauen",
+    trustHelp:
+      "Eine Vertrauensdatei (cluster.trust) bezeichnet den Cluster, also die Server, die über Zustellungen entscheiden. " +
+      "Holen Sie sie bei deren Betreibern, nicht bei dem, der Ihnen den Nachweis gab.",
+    evidenceTitle: "2. Der Nachweis oder Beweis",
+    evidenceHelp: "Ein PDF-Nachweis, eine Beweisdatei oder die gespeicherte E-Mail, an der eines davon hängt.",
+    mailTitle: "3. Die versiegelte E-Mail (optional)",
+    mailHelp: "Nur nötig, um den Inhalt zu prüfen, wenn der Nachweis oder Beweis die E-Mail nicht enthält.",
+  },
+  choose: {
+    trust: "Vertrauensdatei wählen",
+    evidence: "Nachweis oder Beweis wählen",
+    mail: "Versiegelte E-Mail wählen",
+  },
+  remove: (name) => `${name} entfernen`,
+  working: "Wird geprüft …",
+  trust: {
+    none: "Noch wird keinem Cluster vertraut.",
+    user: (file) => `Ihre Vertrauensdatei ${file}`,
+    provider: (host) =>
+      host ? `Der Anbieter dieser Seite, ${host}` : "Der Anbieter, bei dem diese Kopie der Seite gespeichert wurde",
+    providerAdvice: "Um von diesem Anbieter unabhängig zu sein, wählen Sie eine eigene Vertrauensdatei.",
+  },
+  status: { valid: "Der Beweis ist gültig", invalid: "Der Beweis ist ungültig", unchecked: "Nicht geprüft" },
+  outcomes: {
+    released: {
+      heading: "Zugestellt",
+      sentence: (from, to) =>
+        `${to} hat diese E-Mail von ${from} vor Ablauf der Frist angenommen und den Empfang mit einer Signatur bestätigt.`,
+      time: "Angenommen",
+      notProved: ["dass jemand die E-Mail gelesen hat oder ihr zustimmt;", WHO],
+    },
+    refused: {
+      heading: "Nicht zugestellt: Annahme verweigert",
+      sentence: (from, to) => `${to} hat diese E-Mail von ${from} abgelehnt und die Ablehnung signiert.`,
+      time: "Abgelehnt",
+      notProved: ["dass der Empfänger den Inhalt kannte;", WHO],
+    },
+    withdrawn: {
+      heading: "Nicht zugestellt: zurückgezogen",
+      sentence: (from, to) =>
+        `Diese E-Mail von ${from} an ${to} wurde mit dem Schlüssel des Absenders zurückgezogen, bevor sie angenommen wurde.`,
+      time: "Zurückgezogen",
+      notProved: ["warum sie zurückgezogen wurde;", SENT],
+    },
+    expired: {
+      heading: "Nicht zugestellt: nicht rechtzeitig angenommen",
+      sentence: (from, to) =>
+        `Bis zum Ablauf der Frist wurde keine Annahme dieser E-Mail von ${from} an ${to} verzeichnet.`,
+      time: "Ablauf verzeichnet",
+      notProved: [SENT],
+    },
+    fraud: {
+      heading: "Nicht zugestellt: Täuschung durch den Absender",
+      sentence: (from, to) =>
+        `${to} hat diese E-Mail rechtzeitig angenommen, aber ${from} hatte etwas anderes versiegelt als signiert.`,
+      time: "Angenommen",
+      notProved: ["dass ein Inhalt den Empfänger erreicht hat;", "ob der Absender mit Absicht gehandelt hat."],
+    },
+    posting: {
+      heading: "Eingeliefert",
+      sentence: (from, to) =>
+        `Die Server bestätigen, dass ihnen diese signierte E-Mail von ${from} an ${to} vorgelegt wurde.`,
+      time: "Eingeliefert spätestens",
+      notProved: ["dass die E-Mail ankam oder angenommen wurde;", "was in der E-Mail steht."],
+    },
+  },
+  accepted: "Angenommen; Inhalt nicht geprüft",
+  content: {
+    shown: "Geprüft: Die geöffnete E-Mail ist genau das, was der Absender signiert hat.",
+    absent: "Nicht geprüft. Wählen Sie in Schritt 3 die versiegelte E-Mail, um zu sehen, was zugestellt wurde.",
+    locked:
+      "Nicht geprüft: Dieser Beweis öffnet die E-Mail nicht. Beide Parteien können einen liefern, der sie öffnet.",
+    shut: "Niemand kann diese E-Mail öffnen.",
+    fraud: "Die versiegelte E-Mail enthält nicht das, was der Absender signiert hat.",
+    posted: "Die versiegelte E-Mail ist die eingelieferte. Ein Einlieferungsbeweis öffnet sie nicht.",
+    postedUnseen: "Ein Einlieferungsbeweis zeigt den Inhalt nicht.",
+  },
+  misconduct: {
+    heading: "Fehlverhalten eines Servers",
+    one: "Dieser Server hat zwei Aussagen signiert, die einander widersprechen. Ein ehrlicher Server tut das nie.",
+    several: (least) =>
+      `Mindestens ${least} Server haben zwei verschiedene Entscheidungen über eine E-Mail signiert. Der Beweis nennt sie nicht.`,
+    notProved: ["dass eine E-Mail zugestellt wurde."],
+  },
+  labels: {
+    from: "Von",
+    to: "An",
+    subject: "Betreff",
+    content: "Inhalt",
+    deadline: "Frist",
+    sealed: "Versiegelt, nach der Uhr des Absenders",
+    senderCa: "Absender bestätigt von",
+    recipientCa: "Empfänger bestätigt von",
+    servers: "Bezeugt von",
+    cluster: "Cluster, dem vertraut wird",
+    clusterId: "Cluster-ID",
+    trustSource: "Quelle des Vertrauens",
+    exchange: "Vorgang",
+    size: "Größe der E-Mail",
+    sha256: "SHA-256 der E-Mail",
+    culprit: "Server",
+    about: "Beide betreffen",
+    first: "Die eine Aussage",
+    second: "Die andere",
+    file: "Datei",
+    claimedCluster: "Der Beweis nennt den Cluster",
+    basis: "Worauf das beruht",
+    notProved: "Was nicht bewiesen ist",
+    details: "Technische Einzelheiten (englisch)",
+    download: "E-Mail speichern (.eml)",
+  },
+  nobody: "niemandem: Der Empfänger hat nichts signiert",
+  servers: (signed, all) => `${signed} von ${all} Servern:`,
+  bytes: (count) => `${count} Bytes`,
+  pdfNote:
+    "Dieses Ergebnis stammt aus dem Beweis im PDF. Die sichtbare Seite des PDF und ein etwaiges Siegel wurden nicht " +
+    "geprüft. Sagt die Seite etwas anderes, gilt dieses Ergebnis.",
+  causes: {
+    trust: ["Die entscheidenden Server sind unbekannt", `Die damaligen Mitglieder des Clusters fehlen. ${NOTHING}`],
+    nro: [
+      "Die Signatur des Absenders ist ungültig",
+      `Signatur, Zertifikat oder Bedingungen des Absenders bestehen die Prüfung nicht. ${NOTHING}`,
+    ],
+    evidence: ["Die Annahme, Ablehnung oder Rücknahme ist ungültig", NOTHING],
+    votes: [
+      "Die Stimmen der Server sind ungültig",
+      `Sie zeigen nicht, dass genug Server diese Entscheidung verzeichnet haben. ${NOTHING}`,
+    ],
+    token: ["Die Signatur des Clusters ist ungültig", `Der Cluster hat diese Entscheidung nicht signiert. ${NOTHING}`],
+    opening: [
+      "Die versiegelte E-Mail passt nicht zum Beweis",
+      `Eines von beiden ist beschädigt, oder sie gehören nicht zusammen. ${AGAIN}`,
+    ],
+    damagedProof: [
+      "Der Beweis ist beschädigt",
+      `Er ist unvollständig, verändert oder wie ein Text umgewandelt. ${AGAIN}`,
+    ],
+    otherCluster: [
+      "Der Beweis stammt von einem anderen Cluster",
+      "Sie vertrauen den darin genannten Servern nicht, und jeder kann Server betreiben. " +
+        "Wenn Sie Grund haben, ihnen zu vertrauen, holen Sie die Vertrauensdatei bei deren Betreibern.",
+    ],
+    noTrust: [
+      "Eine Vertrauensdatei fehlt",
+      "Wählen Sie sie in Schritt 1. Der Beweis nennt seinen Cluster selbst, doch das genügt nicht: Das kann auch ein Fälscher.",
+    ],
+    otherMail: [
+      "Die versiegelte E-Mail ist nicht die aus dem Beweis",
+      "Sie ist eine andere, verändert oder unvollständig.",
+    ],
+    garbage: [
+      "Die E-Mail enthält nicht, was der Absender signiert hat",
+      "Der Absender hat etwas anderes versiegelt. Eine Zustellung ist damit nicht bewiesen.",
+    ],
+    noFraud: [
+      "Der Vorwurf der Täuschung ist falsch",
+      "Die geöffnete E-Mail ist genau das, was der Absender signiert hat.",
+    ],
+    fraudUnseen: [
+      "Die versiegelte E-Mail fehlt",
+      "Diese Datei wirft dem Absender Täuschung vor. Wählen Sie in Schritt 3 die versiegelte E-Mail.",
+    ],
+    posting: ["Die Bestätigungen der Server sind ungültig", NOTHING],
+    misconduct: ["Kein Fehlverhalten ist bewiesen", "Die Aussagen sind nicht echt oder widersprechen einander nicht."],
+    empty: ["Die Datei ist leer", AGAIN],
+    unreadable: [
+      "Die Datei lässt sich nicht lesen",
+      "Vielleicht ist sie ein Ordner oder wurde verschoben oder geändert. Wählen Sie sie erneut.",
+    ],
+    tooLarge: [
+      "Die Datei ist zu groß",
+      "Die Grenzen stehen am Fuß dieser Seite. Speichern Sie bei einer E-Mail nur den Anhang.",
+    ],
+    tooComplex: [
+      "Die Datei zu lesen ist zu aufwendig",
+      `Sie hat weit mehr Teile oder komprimierte Daten als ein Nachweis. ${AGAIN}`,
+    ],
+    several: [
+      "Es gibt mehr als eine",
+      "Mehrere verschiedene Dateien wurden angegeben oder stecken in dieser. Wählen Sie die gemeinte.",
+    ],
+    noProof: [
+      "Kein Nachweis oder Beweis gefunden",
+      "Wählen Sie den PDF-Nachweis, die Beweisdatei oder die E-Mail, an der eines davon hängt.",
+    ],
+    proofAsText: [
+      "Der Beweis wurde in Text umgewandelt",
+      `Ein Beweis ist eine Binärdatei, und dieser wurde als Text gespeichert oder kodiert. ${AGAIN}`,
+    ],
+    isTrust: ["Das ist eine Vertrauensdatei", "Sie gehört in Schritt 1, aber nur, wenn Sie ihrer Quelle vertrauen."],
+    isSealed: [
+      "Das ist eine versiegelte E-Mail",
+      "Sie gehört in Schritt 3. In Schritt 2 gehört der Nachweis oder Beweis.",
+    ],
+    noSealed: [
+      "Keine versiegelte E-Mail gefunden",
+      "Wählen Sie das Einschreiben, wie es ankam, oder seinen Anhang message.fairpost.",
+    ],
+    notTrust: ["Das ist keine Vertrauensdatei", "Eine solche ist ein Text mit der Zeile BEGIN FAIRPOST CLUSTER TRUST."],
+    damagedTrust: ["Die Vertrauensdatei ist beschädigt", AGAIN],
+    trustWithProof: [
+      "Ein Beweis kann nicht für sich selbst bürgen",
+      "Diese Datei enthält einen Nachweis oder Beweis; er gehört in Schritt 2. " +
+        "Holen Sie die Vertrauensdatei bei den Betreibern des Clusters.",
+    ],
+    outlook: ["Das ist eine Datei von Outlook oder Office", ATTACHMENT],
+    zip: ["Das ist ein ZIP-Archiv", "Entpacken Sie es, und wählen Sie die Datei darin."],
+    wrapped: [
+      "Die E-Mail ist verschlüsselt oder verpackt",
+      `Sie verwendet S/MIME, PGP oder Outlooks winmail.dat. ${ATTACHMENT}`,
+    ],
+    pdfDamaged: ["Das PDF ist beschädigt, oder sein Ende fehlt", AGAIN],
+    pdfEncrypted: ["Das PDF ist verschlüsselt", `Es wurde mit Passwort oder Einschränkungen gespeichert. ${AGAIN}`],
+    pdfEncoding: [
+      "Das PDF wurde in anderer Form gespeichert",
+      `Diese Seite kennt die Kodierung seiner Anhänge nicht. ${AGAIN}`,
+    ],
+    pdfWithoutProof: [
+      "Dieses PDF enthält keinen Beweis",
+      "Es ist ein anderes Dokument oder ein gedruckter, gescannter oder exportierter Nachweis. " +
+        `Seine Seite beweist nichts. ${AGAIN}`,
+    ],
+    failure: [
+      "Die Prüfung konnte nicht beendet werden",
+      "Über den Beweis sagt das nichts. Versuchen Sie einen aktuellen Browser oder den Befehl fairpost verify.",
+    ],
+  },
+};

@@ -1,0 +1,134 @@
+// The page's state: the chosen files, the language, and the report on exactly these files.
+
+import type { Cause } from "../errors.ts";
+import { type Report, type Request, type Slot, SLOTS } from "../report.ts";
+import { element, fill, find, table } from "./dom.ts";
+import { ENGLISH } from "./english.ts";
+import { GERMAN } from "./german.ts";
+import { clusterRows, describe } from "./result.ts";
+
+const LANGUAGES = { en: ENGLISH, de: GERMAN };
+type Language = keyof typeof LANGUAGES;
+const isLanguage = (code: string | null): code is Language => code !== null && Object.hasOwn(LANGUAGES, code);
+
+const providerTrust = find("#provider-trust", HTMLElement).textContent;
+const workerUrl = URL.createObjectURL(
+  new Blob([find("#worker", HTMLElement).textContent], { type: "text/javascript" }),
+);
+const result = find("#result", HTMLElement);
+
+const wanted = [new URLSearchParams(location.search).get("lang"), ...navigator.languages.map((tag) => tag.slice(0, 2))];
+let language = wanted.find(isLanguage) ?? "en";
+const files: Partial<Record<Slot, File>> = {};
+/** Absent while the worker runs. */
+let report: Report | undefined;
+let worker: Worker | undefined;
+
+function choose(slot: Slot, chosen: File[]): void {
+  // The sealed mail belongs to the proof that is being replaced.
+  if (slot === "evidence" && files.evidence) files.mail = undefined;
+  files[slot] = chosen.length === 1 ? chosen[0] : undefined;
+  if (chosen.length > 1) fail("several", slot, "");
+  else verify();
+}
+
+function verify(): void {
+  finish(undefined);
+  try {
+    worker = new Worker(workerUrl);
+    worker.onmessage = ({ data }: MessageEvent<Report>) => {
+      finish(data);
+    };
+    worker.onerror = ({ message }) => {
+      fail("failure", "evidence", message);
+    };
+    worker.postMessage({ files, providerTrust } satisfies Request);
+  } catch (error) {
+    fail("failure", "evidence", String(error));
+  }
+}
+
+function fail(cause: Cause, slot: Slot, detail: string): void {
+  const trusted = slot === "trust" ? [] : (report?.trusted ?? []);
+  finish({ trusted, outcome: { kind: "problem", cause, slot, detail }, isPdf: false });
+}
+
+function finish(newest: Report | undefined): void {
+  if (worker) {
+    worker.onmessage = worker.onerror = null;
+    worker.terminate();
+  }
+  report = newest;
+  render();
+  if (report?.outcome) {
+    result.focus({ preventScroll: true });
+    result.scrollIntoView();
+  }
+}
+
+function render(): void {
+  const texts = LANGUAGES[language];
+  document.documentElement.lang = language;
+  document.title = `${texts.fixed.title} · Fairpost`;
+  for (const [key, text] of Object.entries(texts.fixed)) {
+    for (const place of document.querySelectorAll(`[data-text=${key}]`)) fill(place, text);
+  }
+  for (const code of Object.keys(LANGUAGES)) {
+    find(`nav [lang=${code}]`, HTMLElement).setAttribute("aria-pressed", String(code === language));
+  }
+  for (const slot of SLOTS) {
+    fill(find(`#${slot} label`, HTMLElement), texts.choose[slot]);
+    const file = files[slot];
+    fill(find(`#${slot} button`, HTMLElement), file && texts.remove(file.name)).hidden = !file;
+  }
+
+  const trustSource = files.trust ? texts.trust.user(files.trust.name) : texts.trust.provider(location.host);
+  const clusters = report?.trusted.flatMap((cluster) => clusterRows(cluster, texts)) ?? [];
+  fill(
+    find("#trusted", HTMLElement),
+    clusters.length > 0 && table(...clusters, [texts.labels.trustSource, trustSource]),
+    clusters.length > 0 && !files.trust && element("p", {}, texts.trust.providerAdvice),
+    clusters.length === 0 && element("p", {}, report ? texts.trust.none : texts.working),
+  );
+
+  const outcome = report?.outcome;
+  const file = files[outcome?.kind === "problem" ? outcome.slot : "evidence"]?.name;
+  fill(result, ...(outcome ? describe(outcome, { texts, trustSource, isPdf: report?.isPdf ?? false, file }) : []));
+  result.setAttribute("aria-busy", String(!report));
+  const heading = [...result.querySelectorAll("h2")].map(({ textContent }) => textContent);
+  fill(find("#progress", HTMLElement), ...heading, !report && texts.working).classList.toggle("unseen", !!report);
+}
+
+for (const slot of SLOTS) {
+  const input = find(`#${slot} input`, HTMLInputElement);
+  input.addEventListener("change", () => {
+    const chosen = [...(input.files ?? [])];
+    // Otherwise choosing the same file again would be no change.
+    input.value = "";
+    if (chosen.length > 0) choose(slot, chosen);
+  });
+  find(`#${slot} button`, HTMLElement).addEventListener("click", () => {
+    choose(slot, []);
+    input.focus();
+  });
+}
+
+for (const code of Object.keys(LANGUAGES).filter(isLanguage)) {
+  find(`nav [lang=${code}]`, HTMLElement).addEventListener("click", () => {
+    language = code;
+    render();
+  });
+}
+
+document.addEventListener("dragover", (event) => {
+  event.preventDefault();
+});
+document.addEventListener("drop", (event) => {
+  event.preventDefault();
+  const dropped = [...(event.dataTransfer?.files ?? [])];
+  // A file is trusted only if it is dropped on that very step.
+  const section = event.target instanceof Element ? event.target.closest("section")?.id : undefined;
+  if (dropped.length > 0) choose(SLOTS.find((slot) => slot === section) ?? "evidence", dropped);
+});
+
+verify();

@@ -1,0 +1,70 @@
+// What every language has to say. The terms are those of the delivery certificate.
+
+import type { Cause } from "../errors.ts";
+import type { Slot, Verdict } from "../report.ts";
+
+export interface Outcome {
+  heading: string;
+  sentence: (from: string, to: string) => string;
+  /** What happened at the recorded time. */
+  time: string;
+  notProved: string[];
+}
+
+/** The texts of elements with a `data-text` attribute. */
+type Fixed = "title" | "intro" | "summaryOnly" | "limits" | "drop" | `${Slot}Title` | `${Slot}Help`;
+
+export interface Texts {
+  locale: string;
+  fixed: Record<Fixed, string>;
+  choose: Record<Slot, string>;
+  remove: (name: string) => string;
+  working: string;
+  trust: {
+    none: string;
+    user: (file: string) => string;
+    /** The host is empty in a saved copy. */
+    provider: (host: string) => string;
+    providerAdvice: string;
+  };
+  status: { valid: string; invalid: string; unchecked: string };
+  outcomes: Record<Verdict | "fraud" | "posting", Outcome>;
+  /** Released, but the content was not checked. */
+  accepted: string;
+  content: Record<"shown" | "absent" | "locked" | "shut" | "fraud" | "posted" | "postedUnseen", string>;
+  misconduct: { heading: string; one: string; several: (least: number) => string; notProved: string[] };
+  labels: Record<
+    | "from"
+    | "to"
+    | "subject"
+    | "content"
+    | "deadline"
+    | "sealed"
+    | "senderCa"
+    | "recipientCa"
+    | "servers"
+    | "cluster"
+    | "clusterId"
+    | "trustSource"
+    | "exchange"
+    | "size"
+    | "sha256"
+    | "culprit"
+    | "about"
+    | "first"
+    | "second"
+    | "file"
+    | "claimedCluster"
+    | "basis"
+    | "notProved"
+    | "details"
+    | "download",
+    string
+  >;
+  nobody: string;
+  servers: (signed: number, all: number) => string;
+  bytes: (count: string) => string;
+  pdfNote: string;
+  /** Heading, and what it means or what to do. */
+  causes: Record<Cause, [string, string]>;
+}

@@ -1,0 +1,74 @@
+// What persons sign: the sender's NRO, and the receipt, withdrawal or refusal that answers it.
+
+import { type Bytes, equal, hex } from "../bytes.ts";
+import { keyId } from "../crypto/ed25519.ts";
+import { ensure } from "../errors.ts";
+import type { MailFacts, Verdict } from "../report.ts";
+import { type Chain, verifyChain } from "../x509/chain.ts";
+import { displayName } from "../x509/names.ts";
+import { parseByPerson, type Signed } from "./cose.ts";
+import { type Party, parseTerms, type Terms } from "./terms.ts";
+import type { View } from "./view.ts";
+
+/** `sealed` is the digest of the sealed mail's body. */
+export type Nro = Signed<{ terms: Terms; sealed: Bytes }, Chain>;
+export type Answer = Signed<unknown, Chain>;
+
+const ANSWERS = { released: "nrr", withdrawn: "withdrawal", refused: "refusal" };
+
+/** `at` is the recorded time, never the judge's own. */
+export async function checkNro(view: View, bytes: Bytes, at: number): Promise<Nro> {
+  const nro = parseByPerson(bytes, {
+    name: "nro",
+    keys: 3,
+    read: (reader) => ({ terms: parseTerms(reader.key(1).bytes()), sealed: reader.key(2).digest() }),
+  });
+  const { cluster, created, expires, sender } = nro.payload.terms;
+  ensure(equal(cluster, view.cluster), "the terms are for another cluster");
+  const lifetime = expires - created;
+  ensure(view.shortest <= lifetime && lifetime <= view.longest, "the cluster does not allow this deadline");
+  ensure(created <= at + view.skew, "the terms were created after the recorded time");
+  await checkSigner(view, nro, sender, at < expires ? [expires, at] : [expires]);
+  return nro;
+}
+
+/** The answer on which this verdict rests; an expiry has none. */
+export async function checkAnswer(
+  view: View,
+  verdict: Verdict,
+  nro: Nro,
+  bytes: Bytes | undefined,
+  at: number,
+): Promise<Answer | undefined> {
+  if (verdict === "expired") {
+    ensure(!bytes, "an expiry has no evidence");
+    return undefined;
+  }
+  ensure(bytes !== undefined, "the evidence is missing");
+  const answer = parseByPerson(bytes, {
+    name: ANSWERS[verdict],
+    keys: 3,
+    read: (reader) => ({ exchange: reader.key(1).digest(), nro: reader.key(2).digest() }),
+  });
+  const { exchange, sender, recipient } = nro.payload.terms;
+  ensure(equal(answer.payload.exchange, exchange), "it is for another exchange");
+  ensure(equal(answer.payload.nro, nro.digest), "it answers another NRO");
+  await checkSigner(view, answer, verdict === "withdrawn" ? sender : recipient, [at]);
+  return answer;
+}
+
+/** The name of the CA that certified the signer. */
+export const issuerOf = ({ signer: chain }: Answer): string => displayName(chain.signer.issuer);
+
+export function mailFacts(nro: Nro): MailFacts {
+  const { sender, recipient, created, expires, exchange } = nro.payload.terms;
+  const [from, to] = [sender.address, recipient.address];
+  return { from, to, senderCa: issuerOf(nro), created, expires, exchange: hex(exchange) };
+}
+
+async function checkSigner(view: View, signed: Answer, party: Party, times: number[]): Promise<void> {
+  const chain = signed.signer;
+  ensure(!party.keyId || equal(party.keyId, keyId(chain.key)), "it is signed by another key than the terms name");
+  for (const at of times) await verifyChain(chain, view.anchors, party.address, at);
+  signed.verify(chain.key);
+}

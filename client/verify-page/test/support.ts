@@ -1,0 +1,97 @@
+// Fixtures, and the page's verifier called as the worker calls it.
+
+import assert from "node:assert/strict";
+import { webcrypto } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+
+import { judge } from "../src/judge.ts";
+import type { Finding, Problem, Slot } from "../src/report.ts";
+
+// Node 18 has no global Web Crypto.
+if (!("crypto" in globalThis)) Object.assign(globalThis, { crypto: webcrypto });
+
+export const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+export const PEOPLE = "tests/released/2a01ecd/people";
+
+export const file = (path: string): Buffer => readFileSync(ROOT + path);
+export const binary = (text: string): Buffer => Buffer.from(text, "latin1");
+
+export const TRUST = file(`${PEOPLE}/epoch-0.trust`);
+export const FOREIGN_TRUST = file("tests/released/8b220a6/people/cluster.trust");
+export const PDF = file(`${PEOPLE}/proofs/e1-released-cmp2.pdf`);
+export const PROOF = file(`${PEOPLE}/proofs/e1-released-cmp2.proof`);
+export const SEALED_MAIL = file(`${PEOPLE}/mails/e1-released-cmp2.eml`);
+export const ORIGINAL = file(`${PEOPLE}/originals/e1-released-cmp2.eml`);
+
+export class Vector {
+  readonly name: string;
+  readonly valid: boolean;
+
+  constructor(readonly fields: Record<string, unknown>) {
+    this.name = this.text("name");
+    this.valid = fields.valid === true;
+  }
+
+  text(field: string): string {
+    assert.ok(field in this.fields, `no field ${field}`);
+    return String(this.fields[field]);
+  }
+
+  optional(field: string): Buffer | undefined {
+    const value = this.fields[field];
+    return typeof value === "string" ? Buffer.from(value, "hex") : undefined;
+  }
+
+  bytes(field: string): Buffer {
+    return Buffer.from(this.text(field), "hex");
+  }
+
+  list(field: string): Buffer[] {
+    return (this.fields[field] as string[]).map((item) => Buffer.from(item, "hex"));
+  }
+}
+
+export function vectors(name: string): Vector[] {
+  const all = JSON.parse(file(`proto/vectors/${name}.json`).toString()) as Record<string, unknown>[];
+  assert.ok(all.length > 0);
+  return all.map((fields) => new Vector(fields));
+}
+
+export const vector = (name: string, wanted: string): Vector =>
+  vectors(name).find((one) => one.name === wanted) ?? assert.fail(`${name} has no ${wanted}`);
+
+export const base64 = (bytes: Uint8Array): string =>
+  Buffer.from(bytes)
+    .toString("base64")
+    .replace(/.{1,76}/g, "$&\r\n");
+
+export const armored = (bytes: Uint8Array, label = "FAIRPOST CLUSTER TRUST"): Buffer =>
+  binary(`-----BEGIN ${label}-----\n${base64(bytes)}-----END ${label}-----\n`);
+
+export const VECTOR_TRUST = armored(vector("trust", "genesis").bytes("trust"));
+
+export type Files = Partial<Record<Slot, Buffer>>;
+
+export async function outcomeOf(files: Files, providerTrust = ""): Promise<Finding | Problem> {
+  const blob = (bytes: Buffer | undefined): Blob | undefined => bytes && new Blob([new Uint8Array(bytes)]);
+  const blobs = { trust: blob(files.trust), evidence: blob(files.evidence), mail: blob(files.mail) };
+  const { outcome } = await judge({ files: blobs, providerTrust });
+  assert.ok(outcome);
+  assert.ok(outcome.kind !== "problem" || outcome.cause !== "failure", JSON.stringify(outcome));
+  return outcome;
+}
+
+/** One word: the cause of a problem, the state of a verdict's content, or the kind of another finding. */
+export const summary = (outcome: Finding | Problem): string =>
+  outcome.kind === "problem" ? outcome.cause : outcome.kind === "verdict" ? outcome.content.state : outcome.kind;
+
+/** A mail with these parts, each with its header. */
+export const multipart = (...parts: string[]): Buffer =>
+  binary(
+    `From: anna@example.org\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed;\r\n boundary="b"\r\n\r\n` +
+      `${parts.map((part) => `--b\r\n${part}\r\n`).join("")}--b--\r\n`,
+  );
+
+export const attachment = (bytes: Uint8Array): string =>
+  `Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: base64\r\n\r\n${base64(bytes)}`;
