@@ -14,7 +14,7 @@ export default defineConfig({
     "@typescript-eslint/explicit-function-return-type": ["error", { allowExpressions: true }],
     "@typescript-eslint/no-floating-promises": [
       "error",
-      { allowForKnownSafeCalls: [{ from: "package", package: "node:test", name: "test" }] },
+      { allowForKnownSafeCalls: [{ from: "package", package: "node:test", name: ["describe", "test"] }] },
     ],
     "@typescript-eslint/restrict-template-expressions": ["error", { allowNumber: true }],
   },

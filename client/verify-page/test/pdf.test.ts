@@ -92,7 +92,7 @@ test("rejects a decompression bomb", () => {
 
 test("the clock stops only long decompression", () => {
   let now = 0;
-  const slow = (): Budget => new Budget(() => (now += 600));
-  assert.throws(() => findEvidence(pdfWith(attached(emptyBlocks(MIB), FLATE)), slow()), { message: /a second/ });
+  const slow = (): Budget => new Budget(() => (now += 2000));
+  assert.throws(() => findEvidence(pdfWith(attached(emptyBlocks(MIB), FLATE)), slow()), { message: /too slow/ });
   assert.ok(PROOF.equals(findEvidence(pdfWith(attached(deflateSync(PROOF), FLATE)), slow()).proof));
 });

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { findEvidence, findSealed } from "../src/files/find.ts";
+import { findEvidence, findSealed, findTrust } from "../src/files/find.ts";
 import { MAX_FILE } from "../src/files/limits.ts";
 import { subjectOf } from "../src/files/subject.ts";
 import { judge } from "../src/judge.ts";
-import { agreed } from "./command.ts";
+import { agreed, fairpostVerify } from "./command.ts";
 import { pdfWith } from "./pdfs.ts";
 import * as given from "./support.ts";
 
@@ -43,24 +43,28 @@ function savedTexts(bytes: Buffer): [string, Buffer][] {
   });
 }
 
-test("finds a trust file however it was saved", async () => {
-  const html = `Content-Type: text/html\r\n\r\n<p>${TRUST.toString().replaceAll("\n", "<br>\r\n").replace(" ", "&nbsp;")}</p>`;
+test("finds a trust file however it was saved", () => {
+  const lines = TRUST.toString().replaceAll("\n", "<br>\r\n").replace(" ", "&nbsp;");
+  const html = `Content-Type: text/html\r\n\r\n<p>${lines}</p>`;
   const dashes = Buffer.from(TRUST.toString().replaceAll("-----", "\u2014\u2013"));
   for (const [form, trust] of [...savedTexts(TRUST), ...Object.entries({ html: multipart(html), dashes })]) {
-    assert.equal(summary(await agreed(form, { trust, evidence: PROOF })), "absent", form);
+    assert.deepEqual(findTrust(trust), findTrust(TRUST), form);
+    assert.equal(fairpostVerify({ trust, evidence: PROOF }).code, 5, form);
   }
 });
 
-test("finds a sealed mail however it was saved", async () => {
+test("finds a sealed mail however it was saved", () => {
   for (const [form, mail] of savedTexts(SEALED_MAIL)) {
-    assert.equal(summary(await agreed(form, { trust: TRUST, evidence: PROOF, mail })), "shown", form);
+    assert.deepEqual(findSealed(mail), findSealed(SEALED_MAIL), form);
+    assert.equal(fairpostVerify({ trust: TRUST, evidence: PROOF, mail }).code, 0, form);
   }
 });
 
-test("finds a certificate in a saved mail", async () => {
+test("finds a certificate in a saved mail", () => {
   const mail = multipart("\r\nSee the attachments.", attachment(pdfWith()), attachment(PDF));
   for (const [form, evidence] of [...savedTexts(mail), ["base64 alone", binary(base64(PDF))] as const]) {
-    assert.equal(summary(await agreed(form, { trust: TRUST, evidence })), "shown", form);
+    assert.deepEqual(findEvidence(evidence), findEvidence(new Uint8Array(PDF)), form);
+    assert.equal(fairpostVerify({ trust: TRUST, evidence }).code, 0, form);
   }
 });
 

@@ -18,10 +18,14 @@ const ALLOWANCE = {
   inflatedBytes: MAX_PDF,
 };
 
+/** Less compressed data than this is never too slow, so a busy device does not reject an ordinary certificate. */
+const UNTIMED = 16 * 1024;
+
 /** The work left for one file, with all that is nested in it. */
 export class Budget {
   private readonly left = { ...ALLOWANCE };
-  private deadline: number | undefined;
+  private compressed = 0;
+  private millisLeft = 300;
 
   constructor(private readonly now: () => number = () => performance.now()) {}
 
@@ -30,9 +34,17 @@ export class Budget {
     if (this.left[resource] < 0) throw new Rejection("tooComplex", `more than ${ALLOWANCE[resource]} ${resource}`);
   }
 
-  /** Limits decompression to a second from the first call: deflate blocks can be slow without any output. */
-  checkClock(): void {
-    this.deadline ??= this.now() + 1000;
-    if (this.now() > this.deadline) throw new Rejection("tooComplex", "decompression takes more than a second");
+  /**
+   * Runs one step of decompression, which gives the length of its output. Deflate blocks can be slow without any
+   * output, so time is limited as well, and only output earns more of it.
+   */
+  decompress(input: number, step: () => number): void {
+    const start = this.now();
+    const output = step();
+    this.spend("inflatedBytes", output);
+    this.compressed += input;
+    this.millisLeft += (10 * output) / MIB - (this.now() - start);
+    if (this.compressed > UNTIMED && this.millisLeft < 0)
+      throw new Rejection("tooComplex", "decompression is too slow");
   }
 }

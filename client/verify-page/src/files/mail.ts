@@ -10,6 +10,10 @@ import { normalize } from "./text.ts";
 const MAX_DEPTH = 4;
 /** How a sealed part, an armored block and a PDF begin in base64. */
 const KNOWN_BASE64 = /^(RlBTRUFMMQ|LS0tLS1CRUdJTiB|JVBERi0)/;
+/** The value of each byte as a hexadecimal digit, or -1. */
+const HEX_DIGITS = Int8Array.from({ length: 256 }, (_, byte) =>
+  "0123456789abcdef".indexOf(String.fromCharCode(byte).toLowerCase()),
+);
 
 /** The file itself, and all parts in it, decoded. */
 export function* pieces(bytes: Bytes, budget: Budget, depth = 0): Generator<Bytes> {
@@ -101,7 +105,7 @@ function base64Run(lines: Lines): Bytes {
 
 /** RFC 2045 §6.7. A hard line break is CRLF. */
 export function fromQuotedPrintable(encoded: Bytes): Bytes {
-  const digit = (at: number): number => "0123456789abcdef".indexOf(String.fromCharCode((encoded[at] ?? 0) | 0x20));
+  const digit = (at: number): number => HEX_DIGITS[encoded[at] ?? 0] ?? -1;
   const decoded = new Uint8Array(2 * encoded.length);
   let length = 0;
   for (let at = 0; at < encoded.length; at++) {

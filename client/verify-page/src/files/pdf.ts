@@ -11,9 +11,7 @@ import { HEAD, kindOf } from "./kind.ts";
 import { type Budget, MAX_PDF } from "./limits.ts";
 
 /** Compressed bytes per step. Deflate expands them about a thousandfold at most. */
-const STEP = 4096;
-/** Less compressed data than this is never too slow, so a busy device does not reject an ordinary certificate. */
-const UNTIMED = 64 * 1024;
+const STEP = 8192;
 
 interface Stream {
   dictionary: string;
@@ -27,7 +25,6 @@ export function embeddedFiles(bytes: Bytes, budget: Budget): Bytes[] {
   const { streams, isEncrypted } = scan(ascii(bytes), budget);
   if (isEncrypted) throw new Rejection("pdfEncrypted");
   const files: Bytes[] = [];
-  let compressed = 0;
   for (const { dictionary, start, end } of streams) {
     let content = bytes.subarray(start, end);
     if (/\/Filter\b(?!\s*\[\s*\])/.test(dictionary)) {
@@ -35,8 +32,7 @@ export function embeddedFiles(bytes: Bytes, budget: Budget): Bytes[] {
       const isFlate = /\/Filter\s*(\/FlateDecode|\[\s*\/FlateDecode\s*\])/.test(dictionary);
       if (!isFlate || /\/Predictor\s+(?!\s|1\b)/.test(dictionary)) throw new Rejection("pdfEncoding");
       budget.spend("pdfFiles");
-      compressed += content.length;
-      content = inflate(content, budget, compressed > UNTIMED);
+      content = inflate(content, budget);
     }
     if (isWanted(content)) files.push(content);
   }
@@ -92,29 +88,35 @@ function streamEnd(text: string, start: number, length: string | undefined): num
 }
 
 /** The decompressed stream; only its beginning if it is neither a proof nor a sealed mail. */
-function inflate(compressed: Bytes, budget: Budget, isTimed: boolean): Bytes {
+function inflate(compressed: Bytes, budget: Budget): Bytes {
   const chunks: Bytes[] = [];
   let length = 0;
   const inflater = new Unzlib((chunk) => {
-    budget.spend("inflatedBytes", chunk.length);
     if (chunk.length > 0) chunks.push(chunk);
     length += chunk.length;
   });
   for (let at = 0; at < compressed.length; at += STEP) {
-    if (isTimed) budget.checkClock();
-    const hadHead = length >= HEAD;
-    try {
-      inflater.push(compressed.subarray(at, at + STEP), at + STEP >= compressed.length);
-    } catch (error) {
-      throw error instanceof Rejection ? error : new Rejection("pdfDamaged", "an attachment does not decompress");
-    }
-    if (!hadHead && length >= HEAD && !isWanted(joined(chunks, length))) break;
+    const piece = compressed.subarray(at, at + STEP);
+    const before = length;
+    budget.decompress(piece.length, () => {
+      try {
+        inflater.push(piece, at + STEP >= compressed.length);
+      } catch {
+        throw new Rejection("pdfDamaged", "an attachment does not decompress");
+      }
+      return length - before;
+    });
+    if (before < HEAD && length >= HEAD && !isWanted(joined(chunks, length))) break;
   }
   return joined(chunks, length);
 }
 
 function joined(chunks: Bytes[], length: number): Bytes {
   const all = new Uint8Array(length);
-  chunks.reduce((at, chunk) => (all.set(chunk, at), at + chunk.length), 0);
+  let at = 0;
+  for (const chunk of chunks) {
+    all.set(chunk, at);
+    at += chunk.length;
+  }
   return all;
 }

@@ -1,6 +1,8 @@
 import type { Texts } from "./texts.ts";
 
-const WHO = "who used the recipient's key: the authority named above vouches that it belongs to the address.";
+const WHO =
+  "who used the recipient's key, which a mail provider may hold on the recipient's behalf. " +
+  "The authority named above vouches that it belongs to the address.";
 const SENT = "that the mail was sent, or that it arrived.";
 const AGAIN = "Ask for the file again, and choose it exactly as it arrived.";
 const NOTHING = "The proof was altered or forged, and proves nothing.";
@@ -45,26 +47,26 @@ export const ENGLISH: Texts = {
       notProved: ["that anybody read the mail, or agrees with it;", WHO],
     },
     refused: {
-      heading: "Not delivered: refused",
+      heading: "Refused",
       sentence: (from, to) => `${to} declined this mail from ${from}, and signed the refusal.`,
       time: "Refused",
       notProved: ["that the recipient knew what the mail says;", WHO],
     },
     withdrawn: {
-      heading: "Not delivered: withdrawn",
+      heading: "Withdrawn",
       sentence: (from, to) =>
         `This mail from ${from} to ${to} was withdrawn with the sender's key before it was accepted.`,
       time: "Withdrawn",
       notProved: ["why it was withdrawn;", SENT],
     },
     expired: {
-      heading: "Not delivered: not accepted in time",
+      heading: "Not accepted in time",
       sentence: (from, to) => `No acceptance of this mail from ${from} to ${to} was recorded before the deadline.`,
       time: "Expiry recorded",
       notProved: [SENT],
     },
     fraud: {
-      heading: "Not delivered: fraud by the sender",
+      heading: "Fraud by the sender",
       sentence: (from, to) =>
         `${to} accepted this mail in time, but ${from} had sealed something other than it signed.`,
       time: "Accepted",
@@ -200,7 +202,8 @@ export const ENGLISH: Texts = {
     damagedTrust: ["The trust file is damaged", AGAIN],
     trustWithProof: [
       "A proof cannot vouch for itself",
-      "This file contains a certificate or proof, which belongs in step 2. Get the trust file from the cluster's operators.",
+      "This file contains a certificate or proof, which belongs in step 2. " +
+        "Get the trust file from the cluster's operators.",
     ],
     outlook: ["This is an Outlook or Office file", ATTACHMENT],
     zip: ["This is a zip archive", "Unpack it, and choose the file inside."],
@@ -213,7 +216,8 @@ export const ENGLISH: Texts = {
     ],
     pdfWithoutProof: [
       "This PDF has no proof inside",
-      `It is another document, or a certificate that was printed, scanned or exported. Its page proves nothing. ${AGAIN}`,
+      "It is another document, or a certificate that was printed, scanned or exported. " +
+        `Its page proves nothing. ${AGAIN}`,
     ],
     failure: [
       "The check could not be completed",

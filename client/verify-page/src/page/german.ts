@@ -1,7 +1,8 @@
 import type { Texts } from "./texts.ts";
 
 const WHO =
-  "wer den Schlüssel des Empfängers benutzt hat: Die oben genannte Stelle bürgt dafür, dass er zur Adresse gehört.";
+  "wer den Schlüssel des Empfängers benutzt hat; ihn kann auch ein E-Mail-Anbieter verwahren. " +
+  "Die oben genannte Stelle bürgt dafür, dass er zur Adresse gehört.";
 const SENT = "dass die E-Mail abgeschickt wurde oder ankam.";
 const AGAIN = "Lassen Sie sich die Datei erneut geben, und wählen Sie sie unverändert aus.";
 const NOTHING = "Der Beweis wurde verändert oder gefälscht und beweist nichts.";
@@ -12,7 +13,8 @@ export const GERMAN: Texts = {
   fixed: {
     title: "E-Mail-Einschreiben prüfen",
     intro:
-      "Diese Seite prüft einen Nachweis oder Beweis von Fairpost auf Ihrem Gerät. Sie lädt nichts hoch und braucht kein Netz.",
+      "Diese Seite prüft einen Nachweis oder Beweis von Fairpost auf Ihrem Gerät. " +
+      "Sie lädt nichts hoch und braucht kein Netz.",
     summaryOnly:
       "Die sichtbare Seite eines PDF-Nachweises fasst nur zusammen, und jeder könnte eine solche drucken. " +
       "Es zählt der Beweis in der Datei, der hier geprüft wird.",
@@ -20,8 +22,8 @@ export const GERMAN: Texts = {
     drop: "oder hier ablegen",
     trustTitle: "1. Welchen Servern Sie vertrauen",
     trustHelp:
-      "Eine Vertrauensdatei (cluster.trust) bezeichnet den Cluster, also die Server, die über Zustellungen entscheiden. " +
-      "Holen Sie sie bei deren Betreibern, nicht bei dem, der Ihnen den Nachweis gab.",
+      "Eine Vertrauensdatei (cluster.trust) bezeichnet den Cluster, also die Server, die über Zustellungen " +
+      "entscheiden. Holen Sie sie bei deren Betreibern, nicht bei dem, der Ihnen den Nachweis gab.",
     evidenceTitle: "2. Der Nachweis oder Beweis",
     evidenceHelp: "Ein PDF-Nachweis, eine Beweisdatei oder die gespeicherte E-Mail, an der eines davon hängt.",
     mailTitle: "3. Die versiegelte E-Mail (optional)",
@@ -46,32 +48,34 @@ export const GERMAN: Texts = {
     released: {
       heading: "Zugestellt",
       sentence: (from, to) =>
-        `${to} hat diese E-Mail von ${from} vor Ablauf der Frist angenommen und den Empfang mit einer Signatur bestätigt.`,
+        `${to} hat diese E-Mail von ${from} vor Ablauf der Frist angenommen und den ` +
+        "Empfang mit einer Signatur bestätigt.",
       time: "Angenommen",
       notProved: ["dass jemand die E-Mail gelesen hat oder ihr zustimmt;", WHO],
     },
     refused: {
-      heading: "Nicht zugestellt: Annahme verweigert",
+      heading: "Annahme verweigert",
       sentence: (from, to) => `${to} hat diese E-Mail von ${from} abgelehnt und die Ablehnung signiert.`,
       time: "Abgelehnt",
       notProved: ["dass der Empfänger den Inhalt kannte;", WHO],
     },
     withdrawn: {
-      heading: "Nicht zugestellt: zurückgezogen",
+      heading: "Zurückgezogen",
       sentence: (from, to) =>
-        `Diese E-Mail von ${from} an ${to} wurde mit dem Schlüssel des Absenders zurückgezogen, bevor sie angenommen wurde.`,
+        `Diese E-Mail von ${from} an ${to} wurde mit dem Schlüssel des Absenders zurückgezogen, ` +
+        "bevor sie angenommen wurde.",
       time: "Zurückgezogen",
       notProved: ["warum sie zurückgezogen wurde;", SENT],
     },
     expired: {
-      heading: "Nicht zugestellt: nicht rechtzeitig angenommen",
+      heading: "Nicht rechtzeitig angenommen",
       sentence: (from, to) =>
         `Bis zum Ablauf der Frist wurde keine Annahme dieser E-Mail von ${from} an ${to} verzeichnet.`,
       time: "Ablauf verzeichnet",
       notProved: [SENT],
     },
     fraud: {
-      heading: "Nicht zugestellt: Täuschung durch den Absender",
+      heading: "Täuschung durch den Absender",
       sentence: (from, to) =>
         `${to} hat diese E-Mail rechtzeitig angenommen, aber ${from} hatte etwas anderes versiegelt als signiert.`,
       time: "Angenommen",
@@ -100,7 +104,8 @@ export const GERMAN: Texts = {
     heading: "Fehlverhalten eines Servers",
     one: "Dieser Server hat zwei Aussagen signiert, die einander widersprechen. Ein ehrlicher Server tut das nie.",
     several: (least) =>
-      `Mindestens ${least} Server haben zwei verschiedene Entscheidungen über eine E-Mail signiert. Der Beweis nennt sie nicht.`,
+      `Mindestens ${least} Server haben zwei verschiedene Entscheidungen über eine E-Mail signiert. ` +
+      "Der Beweis nennt sie nicht.",
     notProved: ["dass eine E-Mail zugestellt wurde."],
   },
   labels: {
@@ -163,7 +168,8 @@ export const GERMAN: Texts = {
     ],
     noTrust: [
       "Eine Vertrauensdatei fehlt",
-      "Wählen Sie sie in Schritt 1. Der Beweis nennt seinen Cluster selbst, doch das genügt nicht: Das kann auch ein Fälscher.",
+      "Wählen Sie sie in Schritt 1. Der Beweis nennt seinen Cluster selbst, doch das genügt nicht: " +
+        "Das kann auch ein Fälscher.",
     ],
     otherMail: [
       "Die versiegelte E-Mail ist nicht die aus dem Beweis",

@@ -18,8 +18,16 @@ type Tone = "delivered" | "proved" | "caution" | "invalid" | "unchecked";
 
 /** The causes that refute a proof. The others only keep it from being checked. */
 const REFUTING: Cause[] = [
-  ...(["trust", "nro", "evidence", "votes", "token", "opening", "damagedProof"] as const),
-  ...(["otherMail", "garbage", "noFraud", "posting", "misconduct"] as const),
+  "damagedProof",
+  "trust",
+  "nro",
+  "evidence",
+  "votes",
+  "token",
+  "garbage",
+  "noFraud",
+  "posting",
+  "misconduct",
 ];
 const SYMBOLS: Record<Tone, string> = { delivered: "✓", proved: "✓", caution: "!", invalid: "✕", unchecked: "?" };
 

@@ -1,0 +1,217 @@
+// The built verify.html in Chromium, from file:// and offline. SCREENSHOTS names a directory for pictures of it.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, describe, test } from "node:test";
+import { pathToFileURL } from "node:url";
+
+import { type BrowserContextOptions, chromium, type Page } from "playwright-core";
+
+import { byteString } from "../src/protocol/cbor.ts";
+import { parseTrust } from "../src/protocol/trust.ts";
+import { SLOTS } from "../src/report.ts";
+import * as given from "./support.ts";
+
+const { file, PDF, PEOPLE, PROOF, ROOT, TRUST, vector, VECTOR_TRUST } = given;
+const BUILT = `${ROOT}client/verify-page/verify.html`;
+const FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"];
+
+const executablePath = execFileSync("sh", ["-c", 'command -v "${CHROMIUM:-chromium}"'], { encoding: "utf8" }).trim();
+const browser = await chromium.launch({ executablePath, args: FLAGS });
+
+async function withPage(
+  options: BrowserContextOptions,
+  use: (page: Page) => Promise<void>,
+  path = BUILT,
+): Promise<void> {
+  const page = await browser.newPage({ offline: true, locale: "en", ...options });
+  try {
+    // Only a guard against a hang.
+    page.setDefaultTimeout(300_000);
+    const incidents: string[] = [];
+    page.on("pageerror", (error) => incidents.push(error.message));
+    page.on("console", (message) => incidents.push(message.text()));
+    page.on("request", (request) => /^(file|blob):/.test(request.url()) || incidents.push(request.url()));
+    await page.goto(pathToFileURL(path).href);
+    await settled(page);
+    await use(page);
+    assert.deepEqual(incidents, []);
+  } finally {
+    await page.close();
+  }
+}
+
+const settled = (page: Page): Promise<void> => page.locator("#result[aria-busy=false]").waitFor({ state: "attached" });
+
+/** Sets the three inputs, and waits for the result. */
+async function give(page: Page, files: given.Files, name?: string): Promise<void> {
+  for (const slot of SLOTS) {
+    const [buffer, remove] = [files[slot], page.locator(`#${slot} button`)];
+    if (buffer)
+      await page.setInputFiles(`#${slot} input`, { name: name ?? `${slot}.dat`, mimeType: "text/plain", buffer });
+    else if (await remove.isVisible()) await remove.click();
+  }
+  await settled(page);
+}
+
+async function drop(page: Page, selector: string, ...contents: Buffer[]): Promise<void> {
+  const dataTransfer = await page.evaluateHandle(
+    (all) => {
+      const transfer = new DataTransfer();
+      for (const bytes of all) transfer.items.add(new File([new Uint8Array(bytes)], "dropped"));
+      return transfer;
+    },
+    contents.map((bytes) => [...bytes]),
+  );
+  await page.dispatchEvent(selector, "drop", { dataTransfer });
+  await settled(page);
+}
+
+/** The banner's color class and heading. */
+async function banner(page: Page): Promise<string> {
+  const classes = (await page.getAttribute(".banner", "class")) ?? "";
+  return `${classes.replace("banner ", "")}: ${await page.innerText(".banner h2")}`;
+}
+
+const row = (page: Page, label: string): Promise<string> => page.innerText(`#result dt:text-is("${label}") + dd`);
+
+async function picture(page: Page, name: string): Promise<void> {
+  const directory = process.env.SCREENSHOTS;
+  if (directory) await page.screenshot({ path: join(directory, `${name.replace(/\W+/g, "-")}.png`), fullPage: true });
+}
+
+const released = (name: string): given.Files => ({ trust: TRUST, evidence: file(`${PEOPLE}/proofs/${name}`) });
+
+function ofVector(name: string): given.Files {
+  const one = vector("proof", name);
+  return { trust: VECTOR_TRUST, evidence: one.bytes("proof"), mail: one.optional("mail") };
+}
+
+// A suite, since Node 18 runs a top-level hook only once nothing is open any more.
+describe("in Chromium", () => {
+  after(() => browser.close());
+
+  test("says every outcome in words and color", async () => {
+    const misconduct = vector("misconduct", "two-verdicts").bytes("misconduct");
+    const outcomes: Record<string, given.Files> = {
+      "unchecked: A trust file is needed": { evidence: PDF },
+      "delivered: Delivered": { trust: TRUST, evidence: PDF },
+      "caution: Accepted; content not checked": { trust: TRUST, evidence: PROOF },
+      "proved: Refused": released("gateway-refused.pdf"),
+      "proved: Withdrawn": released("e1-withdrawn.pdf"),
+      "proved: Not accepted in time": released("e0-expired.pdf"),
+      "proved: Posted": released("e0-open-1.posting"),
+      "caution: Fraud by the sender": ofVector("fraud-cmp2"),
+      "invalid: The claim of fraud is false": ofVector("no-fraud-cmp2"),
+      "unchecked: The sealed mail is needed": ofVector("fraud-unseen"),
+      "invalid: The cluster's signature is not valid": ofVector("token-refused"),
+      "unchecked: The sealed mail is not the one in the proof": ofVector("mail-other"),
+      "caution: Misconduct by a server": { trust: VECTOR_TRUST, evidence: misconduct },
+      "unchecked: The proof is from another cluster": { trust: given.FOREIGN_TRUST, evidence: PDF },
+      "unchecked: The PDF is damaged, or its end is missing": { trust: TRUST, evidence: PDF.subarray(0, 30_000) },
+    };
+    await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
+      await picture(page, "start");
+      for (const [expected, files] of Object.entries(outcomes)) {
+        await give(page, files);
+        assert.equal(await banner(page), expected);
+        const text = await page.innerText("#result");
+        assert.equal(text.includes("The proof is valid"), !/^(invalid|unchecked)/.test(expected), expected);
+        assert.equal(await page.locator("a[download]").count(), Number(expected.startsWith("delivered")), expected);
+        await picture(page, expected);
+      }
+    });
+  });
+
+  test("shows a dropped certificate, and offers the mail", async () => {
+    await withPage({ timezoneId: "Asia/Tokyo" }, async (page) => {
+      await drop(page, "h1", TRUST);
+      assert.equal(await banner(page), "unchecked: This is a trust file");
+      await drop(page, "#trust h2", TRUST);
+      await drop(page, "h1", PDF, PROOF);
+      assert.equal(await banner(page), "unchecked: There is more than one");
+      await drop(page, "h1", PDF);
+      assert.deepEqual([await row(page, "From"), await row(page, "To")], ["anna@example.org", "ben@example.net"]);
+      assert.match(await row(page, "Accepted"), /^Saturday,? 26 December 2026 at 01:35:07 UTC$/);
+      assert.equal(await row(page, "Source of trust"), "Your trust file dropped");
+      assert.match(await page.innerText("#result .note"), /visible page and any seal on it were not checked/);
+      const [download] = await Promise.all([page.waitForEvent("download"), page.click("a[download]")]);
+      assert.deepEqual(readFileSync(await download.path()), given.ORIGINAL);
+    });
+  });
+
+  test("markup stays text, on a German phone", async () => {
+    // Made by `fairpost proof --pdf` on a cluster whose name, like the mail's subject, has markup and an override.
+    const [trust, evidence] = ["trust", "pdf"].map((type) => file(`client/verify-page/test/inputs/markup.${type}`));
+    const phone = { viewport: { width: 320, height: 640 }, isMobile: true, hasTouch: true };
+    await withPage({ ...phone, locale: "de-AT", colorScheme: "dark" }, async (page) => {
+      await give(page, { trust, evidence }, "<i>\u202efdp.exe");
+      assert.equal(await banner(page), "delivered: Zugestellt");
+      assert.equal(await row(page, "Betreff"), "<script>alert(1)</script> <b>Notice</b> [U+202E]fdp.exe[U+000A]");
+      assert.equal(await row(page, "Datei"), "<i>[U+202E]fdp.exe");
+      assert.match(await page.innerText("#trusted"), /<img src=x onerror=alert\(1\)>\[U\+202E\]tsurt/);
+      assert.equal(await page.locator("main :is(script, img, b, i)").count(), 0);
+      assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
+      await picture(page, "phone");
+      await page.click("nav [lang=en]");
+      assert.deepEqual([await banner(page), await page.getAttribute("html", "lang")], ["delivered: Delivered", "en"]);
+    });
+  });
+
+  test("names a provider's trust as the provider's", async () => {
+    const directory = mkdtempSync(join(tmpdir(), "verify-page-"));
+    const path = join(directory, "verify.html");
+    writeFileSync(path, readFileSync(BUILT, "utf8").replace("<!--provider-trust-->", TRUST.toString()));
+    const use = async (page: Page): Promise<void> => {
+      assert.match(await page.innerText("#trusted"), /released-2a01ecd.*The provider.*a trust file of your own/s);
+      await give(page, { evidence: PDF });
+      assert.equal(await banner(page), "delivered: Delivered");
+      assert.match(await row(page, "Source of trust"), /^The provider/);
+      await picture(page, "provider");
+    };
+    await withPage({}, use, path).finally(() => {
+      rmSync(directory, { recursive: true });
+    });
+  });
+
+  test("the policy forbids connections and other scripts", async () => {
+    await withPage({}, async (page) => {
+      page.removeAllListeners("console");
+      const violated = (attempt: string): Promise<string> =>
+        page.evaluate(`new Promise((resolve) => {
+        addEventListener("securitypolicyviolation", (event) => resolve(event.effectiveDirective), { once: true });
+        window.allowed = () => resolve("allowed");
+        ${attempt};
+      })`);
+      assert.equal(await violated(`fetch("data:,").then(allowed, () => {})`), "connect-src");
+      const script = `document.body.append(Object.assign(document.createElement("script"), { text: "allowed()" }))`;
+      assert.equal(await violated(script), "script-src-elem");
+    });
+  });
+
+  test("the browser checks RSA signatures of CAs", async () => {
+    // No vector has a cluster with an RSA CA. With one put into a genesis, reading gets as far as the genesis's token.
+    const bytes = vector("trust", "genesis").bytes("trust");
+    const genesis = vector("genesis", "four").bytes("genesis");
+    const replace = (whole: Buffer, old: Uint8Array, by: Uint8Array): Buffer => {
+      const [before, after] = [old, by].map((part) => Buffer.from(byteString(part)).toString("latin1"));
+      return given.binary(whole.toString("latin1").replace(before ?? "", () => after ?? ""));
+    };
+    const [anchor] = (await parseTrust(bytes)).genesis.anchors;
+    assert.ok(anchor);
+    const rsa = vector("chain/anchors_2", "pss-sha256").bytes("certificate");
+    const forged = Buffer.from(rsa.map((byte, at) => (at === rsa.length - 1 ? byte ^ 1 : byte)));
+    await withPage({}, async (page) => {
+      for (const [ca, problem] of [
+        [rsa, /^the token/],
+        [forged, /not signed by its issuer/],
+      ] as const) {
+        await give(page, { trust: given.armored(replace(bytes, genesis, replace(genesis, anchor.der, ca))) });
+        assert.match((await page.textContent("#result details code")) ?? "", problem);
+      }
+    });
+  });
+});
