@@ -116,6 +116,7 @@ installed() {
     done
     there /usr/share/fairpost/examples/four-sites/athens/fairpostd.toml examples
     there /usr/share/fairpost/postfix/master.cf "for the mail gateway"
+    there /usr/share/fairpost/verify.html "the verification page"
     # What the unit runs is there with the package and what it depends on. systemd finds a program without a path in /usr/bin.
     local program
     for program in $(sed -n 's/^Exec[A-Za-z]*=[-@:+!]*\([^ ]*\).*/\1/p' "$root"/usr/lib/systemd/system/fairpost*.service); do

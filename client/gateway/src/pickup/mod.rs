@@ -9,12 +9,14 @@
 //! | `POST /m/LINK/accept`, `/refuse` | with the code: signs for the recipient |
 //! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; below it its text, its attachments and the whole as a file |
 //! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends the hour |
+//! | `GET /verify` | the verification page, which checks certificates in the browser |
 //!
 //! # Guarantees
 //!
 //! - Nothing is signed without a code that was mailed to the recipient, whatever else is opened, run or pressed (`tests::accepting`).
 //! - Nothing of the mail is shown before it was accepted, nor to anybody without a code (`tests::accepting`).
-//! - Pages need no script, and allow none. What senders wrote is text, or was made harmless (`opened::html`).
+//! - The pages of a mail need no script, and allow none.
+//!   What senders wrote is text, or was made harmless (`opened::html`).
 
 mod answer;
 mod code_mail;
@@ -32,6 +34,7 @@ mod sessions;
 #[cfg(test)]
 mod tests;
 mod texts;
+mod verify;
 mod visit;
 
 use std::sync::Arc;
@@ -99,7 +102,8 @@ fn router(pickup: Arc<Pickup>) -> Router {
         .route("/m/{link}/mail/proof", get(fraud::proof))
         .route("/m/{link}/mail/sealed", get(fraud::sealed_mail))
         .route("/m/{link}/deliver", get(look::back).post(read::deliver))
-        .route("/m/{link}/leave", get(look::back).post(read::leave));
+        .route("/m/{link}/leave", get(look::back).post(read::leave))
+        .route("/verify", get(verify::show));
     // A proxy may pass the path of the public address on, or take it off.
     let router = if pickup.base.is_empty() { pages } else { pages.clone().nest(&pickup.base, pages) };
     guard::around(router.fallback(visit::nowhere), pickup.clone()).with_state(pickup)

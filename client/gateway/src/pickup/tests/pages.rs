@@ -199,3 +199,21 @@ async fn pages_suit_keyboards_and_screen_readers() {
         assert!(!text.contains("<script>") && !text.contains("Anna <b>"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn the_verification_page_trusts_this_providers_cluster() {
+    let world = World::at("https://example.org/certified").await;
+    let mut browser = world.browser().await;
+    let armor = fairpost::trust::to_text(&world.trust);
+    for path in ["/verify", "/certified/verify"] {
+        let page = browser.get(path).await;
+        assert_eq!(page.status, StatusCode::OK, "{path}");
+        assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
+        assert_eq!(page.header("x-content-type-options"), "nosniff");
+        assert!(page.text().contains(&format!("id=\"provider-trust\" hidden>{armor}</pre>")));
+        let policy = page.header("content-security-policy");
+        let own = policy.strip_suffix("; frame-ancestors 'none'").unwrap();
+        assert!(own.starts_with("default-src 'none'; script-src 'sha256-"), "{policy}");
+        assert!(page.text().contains(&format!("content=\"{own}\"")), "{policy}");
+    }
+}
