@@ -7,7 +7,21 @@ import { test } from "node:test";
 
 import { findSealed } from "../src/files/find.ts";
 import { agreed, exitCode } from "./command.ts";
-import { armored, file, PEOPLE, PROOF, ROOT, SEALED_MAIL, TRUST, vector, VECTOR_TRUST, vectors } from "./support.ts";
+import {
+  armored,
+  file,
+  outcomeOf,
+  PDF,
+  PEOPLE,
+  PROOF,
+  ROOT,
+  SEALED_MAIL,
+  summary,
+  TRUST,
+  vector,
+  VECTOR_TRUST,
+  vectors,
+} from "./support.ts";
 
 for (const [name, field] of Object.entries({ proof: "proof", posting: "posting_proof", misconduct: "misconduct" })) {
   test(`agrees on the vectors of ${name}`, async () => {
@@ -78,5 +92,16 @@ test("agrees on mutated proofs, and accepts none", async () => {
 test("agrees on mutated sealed mails", async () => {
   for (const [name, mail] of mutations(Buffer.from(findSealed(SEALED_MAIL)))) {
     await agreed(name, { trust: TRUST, evidence: PROOF, mail });
+  }
+});
+
+test("a mutated PDF never proves anything else", async () => {
+  // Where only the PDF's structure is damaged, the two may differ in whether they still find the files.
+  const original = await outcomeOf({ trust: TRUST, evidence: PDF });
+  for (const [name, evidence] of mutations(PDF)) {
+    const outcome = await outcomeOf({ trust: TRUST, evidence });
+    if (outcome.kind === "problem") continue;
+    const expected = summary(outcome) === "absent" ? { ...original, content: { state: "absent" } } : original;
+    assert.deepEqual(outcome, expected, name);
   }
 });
