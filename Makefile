@@ -12,7 +12,7 @@ help:
 	@echo "make test    all tests, as root: some have hosts and disks of their own"
 	@echo "make build   all programs, in $(TARGET)/debug"
 	@echo "make lint    formatting, clippy, licenses, duplicates, and who may name which library"
-	@echo "make bench   throughput, overload and growth, beside etcd: writes docs/performance.md; takes about 40 minutes"
+	@echo "make bench   throughput, overload and growth, beside etcd: writes docs/performance.md; takes about an hour"
 	@echo "make deb     the Debian package, in target/debian"
 	@echo "make docs    the API documentation, in $(TARGET)/doc"
 

@@ -176,7 +176,7 @@ def page(results: Results) -> str:
     stored = (large["disk_bytes"] - small["disk_bytes"]) / (large["exchanges"] - small["exchanges"])
     return f"""# Performance
 
-`make bench` measures all of this in about 40 minutes and writes this page: don't edit it. `tools/bench --help` has its sizes. Version {results["version"]}, `release` profile, beside etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios say more than the numbers.
+`make bench` measures all of this in about an hour and writes this page: don't edit it. `tools/bench --help` has its sizes. Version {results["version"]}, `release` profile, beside etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios say more than the numbers.
 
 ![Rate and latency by the number of clients](performance.svg)
 

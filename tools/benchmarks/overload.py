@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 
 from . import hosts
-from .servers import Cluster, Etcd, Report, say, start, stopping, until
+from .servers import Cluster, Command, Etcd, Report, output, say, start, stopping, succeeds, until
 
 # Offered loads in multiples of the peak rate, and numbers of clients in multiples of those that saturate.
 RATES = (0.5, 1, 3, 10, 30)
@@ -60,10 +60,27 @@ def etcd_sweep(members: Etcd) -> Report:
         return {"open": [members.load(f"{rate}/s", SECONDS, prefix=hosts.APART) for rate in rates]}
 
 
+def sealed_mail(cluster: Cluster, binaries: pathlib.Path) -> Command:
+    """Seals a mail, and returns the command that opens it."""
+    fairpost, files = binaries / "fairpost", cluster.directory
+    for name in ("sender", "recipient"):
+        output([fairpost, "identity", "new", f"{name}@example.org", "--out", files / name, "--ca", files / "ca"])
+    (files / "card").write_text(output([fairpost, "identity", "card", files / "recipient"]))
+    (files / "mail").write_text(
+        "From: sender@example.org\nTo: recipient@example.org\nSubject: Notice\n\nDear reader.\n"
+    )
+    trust: Command = ["--cluster", files / "cluster.trust"]
+    sealed = output([fairpost, "seal", "--identity", files / "sender", "--to", files / "card", *trust, files / "mail"])
+    (files / "sealed").write_text(sealed)
+    return [fairpost, "open", "--identity", files / "recipient", *trust, files / "sealed"]
+
+
 def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, seconds: int) -> Report:
     """The host turns bad while so many clients run. Counts by the servers' metrics: the load may give up."""
     command = Cluster(generator, cluster.directory, cluster.base).ctl
     load = [*hosts.APART, *command("bench", "--clients", clients, *LOAD, "--exchanges", 3 * clients + 8000)]
+
+    opening = sealed_mail(cluster, generator)
 
     def verdicts() -> list[float]:
         name = "fairpost_verdicts_total"
@@ -82,10 +99,13 @@ def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, 
                 made += sum(after - before if after >= before else after for before, after in zip(last, now))
                 last = now
             rate = made / (time.monotonic() - began)
+            running.kill()
+            began = time.monotonic()
+            recovery = time.monotonic() - began if succeeds([*hosts.APART, *opening]) else None
     eras = cluster.highest("fairpost_era")
     elections = None if eras else cluster.highest("fairpost_term") - term
-    say(f"  {rate:.1f} verdicts/s, {elections} elections, {eras} eras")
-    return {"verdicts_per_second": rate, "elections": elections, "eras": eras}
+    say(f"  {rate:.1f} verdicts/s, {elections} elections, {eras} eras, then a mail opens in {recovery} s")
+    return {"verdicts_per_second": rate, "recovery": recovery, "elections": elections, "eras": eras}
 
 
 def recipes(versions: dict[str, pathlib.Path], directory: pathlib.Path, seconds: int) -> list[Report]:

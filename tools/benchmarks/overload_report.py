@@ -1,5 +1,7 @@
 """The section on overload, and its plot."""
 
+from itertools import takewhile
+
 from bench_report import ETCD, FAIRPOST, Series, document, panel, table
 
 from .overload import RATES, SECONDS
@@ -9,7 +11,7 @@ COLOURS = {"quiet": FAIRPOST, "starved": "#1f5fa8", "slow disk": "#9a6700", "etc
 
 
 def rate(report: Report) -> float:
-    return float(report.get("exchanges_per_second", report.get("puts_per_second")))
+    return float(report["exchanges_per_second" if "exchanges_per_second" in report else "puts_per_second"])
 
 
 def peak(sweep: Report) -> float:
@@ -22,7 +24,7 @@ def plot(sweeps: dict[str, Report]) -> str:
     for name, sweep in sweeps.items():
         style, is_etcd = (f"{name}: peak {peak(sweep):.0f}/s", COLOURS[name]), "closed" not in sweep
         goodput.append((*style, [rate(report) / peak(sweep) for report in sweep["open"]], is_etcd))
-        p99 = [max(report["latency_seconds"]["p99"], 0.01) for report in sweep["open"]]
+        p99 = [report["latency_seconds"]["p99"] for report in takewhile(rate, sweep["open"])]
         latency.append((name, COLOURS[name], p99, is_etcd))
     labels, axis = [f"{times:g}" for times in RATES], "offered load ÷ saturating load"
     return document(
@@ -35,13 +37,12 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
     rows = []
     for name, sweep in sweeps.items():
         for report in sweep.get("closed", []):
-            latency = report["latency_seconds"]
             row = [name, f"{report['clients']} clients", f"{rate(report):.0f}", f"{rate(report) / peak(sweep):.2f}"]
-            rows.append([*row, f"{latency['p99']:.1f}"])
+            rows.append([*row, ""])
         for times, report in zip(RATES, sweep["open"], strict=True):
             if times >= 10:
                 row = [name, f"{times} times, open", f"{rate(report):.0f}", f"{rate(report) / peak(sweep):.2f}"]
-                rows.append([*row, f"{report['latency_seconds']['p99']:.1f}"])
+                rows.append([*row, f"{report['latency_seconds']['p99']:.1f}" if rate(report) else ""])
     ours = [sweep for sweep in sweeps.values() if "eras" in sweep]
     elections, eras = (sum(sweep[key] for sweep in ours) for key in ("elections", "eras"))
     sudden = [
@@ -51,6 +52,7 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
             f"{result['verdicts_per_second']:.1f}",
             "reset" if result["elections"] is None else f"{result['elections']:.0f}",
             f"{result['eras']:.0f}",
+            "failed" if result["recovery"] is None else f"{result['recovery']:.1f}",
         ]
         for result in recipes
     ]
@@ -58,16 +60,17 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
 
 All four servers share one core, and the load comes from another. *Starved* adds 16 busy loops, which leave the servers
 a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each point is {SECONDS} s long.
+The points of a host follow each other on one cluster, so later ones also pay for token checks that earlier ones deferred.
 
 ![Goodput and p99 by offered load](overload.svg)
 
 The plot shows an open loop (`fairpostctl bench --rate`), which retries nothing. Clients in a closed loop wait as they
-are told and retry, so their latency includes their place in the line. etcd queues what it can't serve.
+are told and retry; under overload many wait for longer than a point lasts, so they have no p99. etcd queues what it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
 In all of Fairpost's runs together there were {elections:.0f} elections and {eras:.0f} eras.
 
 Here the host turns bad for {recipes[0]["seconds"]} s while the load runs. *Frozen* stops each server for 0.25 to 0.75 s
-between slices of 0.1 s.
+between slices of 0.1 s. Then the load ends, and one mail is opened on the same bad host.
 
-{table(["host", "version", "verdicts/s", "elections", "eras"], sudden)}"""
+{table(["host", "version", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""

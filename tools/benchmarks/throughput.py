@@ -7,9 +7,6 @@ from collections.abc import Iterator
 
 from .servers import TIMEOUT, Cluster, Etcd, Report, cpu_seconds, free_ports, say, until
 
-# Servers are idle when together they use less than this part of a core for so many seconds.
-IDLE = (0.2, 3)
-
 
 def fairpost(cluster: Cluster, clients: list[int], seconds: int) -> list[Report]:
     say(f"Fairpost with {clients} clients")
@@ -24,13 +21,14 @@ def etcd(members: Etcd, clients: list[int], seconds: int) -> list[Report]:
 
 def disk_bytes(cluster: Cluster) -> int:
     """What the largest member's data take on the disk, as `du` counts."""
-    return max(sum(path.lstat().st_blocks * 512 for path in (member / "data").rglob("*")) for member in cluster.members())
+    return max(
+        sum(path.lstat().st_blocks * 512 for path in (member / "data").rglob("*")) for member in cluster.members()
+    )
 
 
-def wait_until_idle(clusters: list[Cluster]) -> None:
-    """Waits for the compactions that filling has left behind."""
+def wait_until_idle(clusters: list[Cluster], part: float, seconds: int) -> None:
+    """Waits until the servers together use less than this part of a core for so many seconds."""
     servers = [server for cluster in clusters for server in cluster.servers]
-    part, seconds = IDLE
 
     def is_idle() -> bool:
         before = sum(map(cpu_seconds, servers))
@@ -48,7 +46,9 @@ def all_running(clusters: list[Cluster]) -> Iterator[None]:
         yield
 
 
-def growth(binaries: pathlib.Path, directory: pathlib.Path, sizes: list[int], rounds: int, seconds: int) -> list[Report]:
+def growth(
+    binaries: pathlib.Path, directory: pathlib.Path, sizes: list[int], rounds: int, seconds: int
+) -> list[Report]:
     """The same load on clusters with few and with many exchanges, by turns."""
     base, clusters, results = free_ports(), [], []
     for number, exchanges in enumerate(sizes):
@@ -58,7 +58,8 @@ def growth(binaries: pathlib.Path, directory: pathlib.Path, sizes: list[int], ro
         result: Report = {"exchanges": exchanges, "disk_bytes": disk_bytes(cluster), "rounds": []}
         results.append(result)
     with all_running(clusters):
-        wait_until_idle(clusters)
+        # Filling leaves compactions behind.
+        wait_until_idle(clusters, part=0.2, seconds=3)
     # Restarted, since a process keeps some of the memory that compactions took.
     with all_running(clusters):
         turns = list(zip(clusters, results, strict=True))

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use fairpost_tests::{Cluster, Settings, binary};
+use futures::future::try_join_all;
 use tokio::process::Command;
 
 use super::{CLIENTS, TURNS, filled, foreground_rate, launch, median};
@@ -13,7 +14,7 @@ use super::{CLIENTS, TURNS, filled, foreground_rate, launch, median};
 /// Longer than a run of the load, whose exchanges must not expire.
 const LIFETIME_SECONDS: u64 = 40;
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Work {
     Nothing,
     Tokens,
@@ -46,43 +47,44 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
                 Work::Tokens => &mut lacking,
                 Work::Retention => &mut expiring,
             };
-            rates.push(Box::pin(rate_beside(cluster, *work)).await?);
+            rates.extend(Box::pin(rate_beside(cluster, *work)).await?);
         }
     }
     let mut text = format!(
         "## Background work\n\n{CLIENTS} clients load a cluster that has {exchanges} exchanges to work through, and four \
-         times as many for retention. Each rate is the median of {TURNS} alternating turns. [History](#history) has the \
-         rate during a catch-up.\n\n| background work | verdicts/s | of the rate without |\n| --- | --: | --: |\n"
+         times as many for retention. Each rate is the median of those of {TURNS} alternating turns in which that work was done. [History](#history) has the \
+         rate during a catch-up.\n\n| background work | turns | verdicts/s | of the rate without |\n| --- | --: | --: | --: |\n"
     );
-    let rows = rows.map(|(_, name, rates)| (name, median(rates)));
-    let [(_, without), ..] = rows;
-    for (name, rate) in rows {
-        writeln!(text, "| {name} | {rate:.0} | {:.2} |", rate / without)?;
+    let rows = rows.map(|(_, name, rates)| (name, rates.len(), median(rates)));
+    let [(.., without), ..] = rows;
+    for (name, turns, rate) in rows {
+        writeln!(text, "| {name} | {turns} | {rate:.0} | {:.2} |", rate / without)?;
     }
     Ok(text)
 }
 
-/// The cluster runs only for its turn: its background work would slow the others.
-async fn rate_beside(cluster: &mut Cluster, work: Work) -> anyhow::Result<f64> {
+/// The cluster runs only for its turn: its background work would slow the others. None if it did no such work.
+async fn rate_beside(cluster: &mut Cluster, work: Work) -> anyhow::Result<Option<f64>> {
     launch(cluster).await?;
     let rate = tokio::select! {
         rate = foreground_rate(cluster) => rate?,
-        failed = save_backups(cluster), if work == Work::Backup => return failed,
+        failed = save_backups(cluster), if work == Work::Backup => return failed.map(Some),
     };
-    let metrics = cluster.metrics(0).await?;
-    let is_zero = |name: &str| metrics.lines().any(|line| line.strip_prefix(name) == Some(" 0"));
-    ensure!(
-        work != Work::Tokens || !is_zero("fairpost_proofs_missing"),
-        "no token was missing: fill in more"
-    );
-    ensure!(
-        work != Work::Retention || !is_zero("fairpost_evidence_dropped_total"),
-        "no evidence was dropped"
-    );
+    let metrics = try_join_all((0..4).map(|member| cluster.metrics(member))).await?.concat();
+    let sum = |name: &str| -> f64 {
+        let samples = metrics.lines().filter(|line| line.starts_with(name));
+        samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+    };
+    let done = match work {
+        Work::Tokens => sum("fairpost_token_batch_size_sum") - sum("fairpost_verdicts_total"),
+        Work::Retention => sum("fairpost_evidence_dropped_total"),
+        Work::Nothing | Work::Backup => 1.0,
+    };
+    eprintln!("{work:?}: {rate:.0} verdicts/s beside {done} pieces of work");
     for member in 0..4 {
         cluster.stop(member).await?;
     }
-    Ok(rate)
+    Ok((done > 0.0).then_some(rate))
 }
 
 /// Saves one full backup after the other. Returns only if one fails.

@@ -14,6 +14,7 @@ use fairpost_tests::{
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::sleep;
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -40,12 +41,17 @@ async fn until_metric(cluster: &Cluster, node: usize, name: &str, wanted: impl F
     eventually(name, async || wanted(metric(cluster, node, name).await?).then_some(())).await.unwrap();
 }
 
-/// One attempt at node 0, without the SDK's retries.
-async fn redeem_once(cluster: &Cluster, recipient: &Identity, mail: &SealedMail) -> Result<State, Status> {
+/// One attempt, without the SDK's retries.
+async fn redeem_once(
+    cluster: &Cluster,
+    node: &Channel,
+    recipient: &Identity,
+    mail: &SealedMail,
+) -> Result<State, Status> {
     let receipt = recipient.sign(Nrr(Answer::to(mail.nro()))).unwrap().bytes().to_vec();
     let asked = request(cluster.trust.cluster(), Method::Redeem, mail.nro(), Some(&receipt));
     let message = envelope(recipient, asked, mail.nro().bytes(), Some(&receipt)).unwrap();
-    call(&cluster.channel(0).unwrap(), Method::Redeem, message).await.map(|outcome| outcome.state())
+    call(node, Method::Redeem, message).await.map(|outcome| outcome.state())
 }
 
 async fn nobody_is_accused(cluster: &Cluster) {
@@ -68,7 +74,7 @@ async fn an_outage_under_load_sheds_and_recovers() {
         cluster.ready(node).await.unwrap();
     }
     let (crowd, client) = (crowd(&cluster, 100), cluster.client(0).unwrap());
-    let people = &crowd[0];
+    let (people, channel) = (&crowd[0], cluster.channel(0).unwrap());
     let mut stored = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     open(&client, people, &mut stored).await.unwrap();
     has_proofs(&cluster, 0, 1).await.unwrap();
@@ -77,7 +83,8 @@ async fn an_outage_under_load_sheds_and_recovers() {
 
     [2, 3].into_iter().for_each(|node| cluster.signal(node, "STOP").unwrap());
     {
-        let attempts = mails.iter().map(|(pair, mail)| redeem_once(&cluster, &pair.recipient, mail));
+        let attempts =
+            mails.iter().map(|(pair, mail)| redeem_once(&cluster, &channel, &pair.recipient, mail));
         let mut attempts: FuturesUnordered<_> = attempts.collect();
         let shed = attempts.next().await.unwrap().unwrap_err();
         assert_eq!(shed.code(), Code::ResourceExhausted, "{shed}");
@@ -85,12 +92,12 @@ async fn an_outage_under_load_sheds_and_recovers() {
         let outage = async {
             // Version 0.1.0-2 calls for an era after 10 s.
             until_metric(&cluster, 0, "fairpost_standstill_seconds", |seconds| seconds >= 15.0).await;
-            let again = redeem_once(&cluster, &people.recipient, &mails[0].1).await.unwrap_err();
+            let again = redeem_once(&cluster, &channel, &people.recipient, &mails[0].1).await.unwrap_err();
             assert!(again.message().starts_with("this node is overloaded"), "{again}");
             until_metric(&cluster, 0, "fairpost_admission_window", |window| window < 64.0).await;
-            let (channel, id) = (cluster.channel(0).unwrap(), cluster.trust.cluster());
+            let id = cluster.trust.cluster();
             get_proof(&channel, id, &people.sender, stored.nro()).await.expect("stored proofs are not shed");
-            let again = redeem_once(&cluster, &people.recipient, &stored).await;
+            let again = redeem_once(&cluster, &channel, &people.recipient, &stored).await;
             assert_eq!(again.expect("nor stored verdicts"), State::Released);
         };
         tokio::select! {

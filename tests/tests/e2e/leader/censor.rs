@@ -110,10 +110,10 @@ async fn censored_until_replaced(busy: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_censors_one_exchange_is_replaced() {
-    told(async || censored_until_replaced(0).await).await;
+    told(async || Box::pin(censored_until_replaced(0)).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_censoring_leader_is_replaced_under_overload() {
-    told(async || censored_until_replaced(150).await).await;
+    told(async || Box::pin(censored_until_replaced(150)).await).await;
 }

@@ -15,7 +15,7 @@ use tonic::Code;
 use tonic_types::StatusExt as _;
 
 use super::super::tests::{at_once, hurry};
-use super::super::{Party, REFUSALS_PER_SOURCE};
+use super::super::{BEGINNING, Party, REFUSALS_PER_SOURCE};
 use super::places::{ENDLESS_PLACES, KNOWN, NOTED, READ, Taken, UNTAKEN};
 use super::*;
 use crate::api::auth::Gate;
@@ -89,18 +89,20 @@ fn code(answer: &http::Response<Body>) -> Option<Code> {
 }
 
 #[tokio::test]
-async fn a_source_begins_one_request_after_the_other_and_nobody_else_waits_for_them() {
+async fn a_source_begins_few_requests_at_a_time() {
     let tried = Tried::new(true, &Limits::default());
     let [first, second, other] = [(); 3].map(|()| Connection::new());
-    futures::join!(
-        tried.ask("a1", 1, &first),
-        tried.ask("a2", 1, &first),
-        tried.ask("a3", 1, &first),
-        tried.ask("b1", 1, &second),
-        tried.ask("c1", 2, &other),
-    );
-    // Also among a source's connections, turns go round.
-    assert_eq!(tried.begun(), ["a1", "c1", "a2", "b1", "a3"]);
+    let flood = (0..BEGINNING + 2).map(|_| tried.ask("a", 1, &first));
+    let mut asked: Vec<_> = flood.chain([tried.ask("b", 1, &second), tried.ask("c", 2, &other)]).collect();
+    // A task that never yields would be told that nothing is ready.
+    asked.retain_mut(|ask| tokio::task::unconstrained(ask).now_or_never().is_none());
+    assert_eq!(tried.begun()[BEGINNING..], ["c"], "another source does not wait");
+    // Also among a source's connections, turns go round: the first two that are free go to both.
+    asked.drain(..2);
+    for ask in asked.iter_mut().skip(BEGINNING - 2) {
+        let _ = tokio::task::unconstrained(ask).now_or_never();
+    }
+    assert_eq!(tried.begun()[BEGINNING..], ["c", "a", "b"]);
 }
 
 /// Takes these requests, which nobody answers, as far as they come.
