@@ -102,7 +102,7 @@ async fn a_source_begins_few_requests_at_a_time() {
     for ask in asked.iter_mut().skip(BEGINNING - 2) {
         let _ = tokio::task::unconstrained(ask).now_or_never();
     }
-    assert_eq!(tried.begun()[BEGINNING..], ["c", "a", "b"]);
+    assert_eq!(tried.begun(), ["a", "b"]);
 }
 
 /// Takes these requests, which nobody answers, as far as they come.

@@ -82,10 +82,12 @@ impl Size {
             return;
         }
         let ended = std::mem::replace(&mut self.period, Period::new(now, in_progress));
+        // A period ends with the next event. If that is long in coming, its samples are from before a stall.
+        let is_stale = now > ended.began + target * 2;
         self.recent = match ended.sum.checked_div(ended.samples) {
-            Some(mean) => mean,
-            None if oldest > target => target * 2,
-            None => return,
+            Some(mean) if !is_stale || oldest <= target => mean,
+            _ if oldest > target => target * 2,
+            _ => return,
         };
         if self.recent <= target {
             if ended.peak >= self.size {
@@ -136,6 +138,15 @@ mod tests {
         let latency = settle(&mut size, &mut now, 100.0, 1200);
         assert!(size.get() >= 120, "{} do not use the capacity", size.get());
         assert!(latency < TARGETS.1 + TARGETS.1 / 8, "{latency:?}");
+    }
+
+    #[test]
+    fn a_verdict_before_a_stall_hides_nothing() {
+        let (start, stalled) = (Instant::now(), Duration::from_secs(15));
+        let mut size = Size::new(1024, start);
+        size.record(Duration::from_millis(10));
+        size.observe(INITIAL, stalled, start + stalled);
+        assert_eq!(size.get(), INITIAL / 2);
     }
 
     #[test]
