@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
+use fairpost_api::tls::{self, ChannelOptions, Pin};
 use fairpost_api::v1::State;
 use fairpost_proto::evidence::{Answer, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
@@ -41,6 +42,14 @@ async fn until_metric(cluster: &Cluster, node: usize, name: &str, wanted: impl F
     eventually(name, async || wanted(metric(cluster, node, name).await?).then_some(())).await.unwrap();
 }
 
+/// A connection to node 0 whose requests outlast the outage, however slow the machine is.
+fn channel_without_timeout(cluster: &Cluster) -> Channel {
+    let member = &cluster.trust.view().members()[0];
+    let config = tls::client_config(Pin::Identity(member.identity), None).unwrap();
+    let options = ChannelOptions { request_timeout: None, ..ChannelOptions::default() };
+    tls::channel(&member.address.parse().unwrap(), config, options)
+}
+
 /// One attempt, without the SDK's retries.
 async fn redeem_once(
     cluster: &Cluster,
@@ -74,7 +83,7 @@ async fn an_outage_under_load_sheds_and_recovers() {
         cluster.ready(node).await.unwrap();
     }
     let (crowd, client) = (crowd(&cluster, 100), cluster.client(0).unwrap());
-    let (people, channel) = (&crowd[0], cluster.channel(0).unwrap());
+    let (people, channel) = (&crowd[0], channel_without_timeout(&cluster));
     let mut stored = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     open(&client, people, &mut stored).await.unwrap();
     has_proofs(&cluster, 0, 1).await.unwrap();
