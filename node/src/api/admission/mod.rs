@@ -15,7 +15,7 @@
 //! 3. **Check**, before signatures are verified: as many at once as there are cores, one client's at most on half of them.
 //! 4. **Work**, what a verdict takes afterwards: so many at once for each party, for each source, and for all.
 //!
-//! Requests that need a verdict or a token also pass the [`window`], which sheds load by latency. Under overload they
+//! Requests that need a verdict or a token also pass the `window`, which sheds load by latency. Under overload they
 //! pass it before the check, so that a refusal costs no signature.
 //!
 //! At all gates but the first, requests wait, and turns go round (`fair`): first among sources, then among a
