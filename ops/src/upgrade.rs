@@ -235,7 +235,7 @@ mod tests {
     fn a_level_that_all_know_can_be_raised() {
         let (old, new) = (Some((1, 1)), Some((3, 1)));
         assert_eq!(report([new; 4]).next(&[]).unwrap(), Level::NEWEST);
-        assert!(report([new; 4]).table().contains("All can go to level 3"));
+        assert!(report([new; 4]).table().contains("All can go to level 4"));
         assert!(matches!(report([new, new, old, new]).next(&[]), Err(Error::Nothing { level: 1 })));
         assert!(matches!(report([Some((2, 2)); 4]).next(&[]), Err(Error::Nothing { level: 2 })));
 

@@ -21,8 +21,10 @@ impl Level {
     pub const SECOND: Self = Self(2);
     /// Members keep their address across a reconfiguration, and delete the databases of archived epochs.
     pub const THIRD: Self = Self(3);
+    /// An epoch hands over by closings, at a cost that does not depend on what it has decided.
+    pub const FOURTH: Self = Self(4);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::THIRD;
+    pub const NEWEST: Self = Self::FOURTH;
 
     /// The level with this number; none if this version does not know it.
     pub const fn new(number: u16) -> Option<Self> {
@@ -48,6 +50,6 @@ mod tests {
     #[test]
     fn only_known_levels_can_be_made() {
         let known = |number| Level::new(number).map(Level::get);
-        assert_eq!([0, 1, 2, 3, 4].map(known), [None, Some(1), Some(2), Some(3), None]);
+        assert_eq!([0, 1, 2, 3, 4, 5].map(known), [None, Some(1), Some(2), Some(3), Some(4), None]);
     }
 }

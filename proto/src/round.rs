@@ -13,8 +13,8 @@
 //!
 //! # Guarantees
 //!
-//! A parsed [`Statement`] is for round 2 or later, and its certificate, if it has one, for a lower round of the same
-//! exchange. Whether that certificate is a quorum's is for [`Certificate::check`] to say (vectors `statement.json`,
+//! A parsed [`Statement`] is for round 2 or later, and its certificate, if it has one, for the same exchange: of a
+//! lower round, or of an earlier epoch. Whether that certificate is a quorum's is for [`Certificate::check`] to say (vectors `statement.json`,
 //! `acknowledgement.json`).
 
 use crate::cbor::{self, Map, Reader, Writer};
@@ -39,7 +39,8 @@ pub struct Statement {
     pub exchange: ExchangeId,
     /// The round that it may open: 2 or later.
     pub round: Round,
-    /// The certificate of the highest round that the author holds for the exchange.
+    /// The certificate of the highest round that the author holds for the exchange, or else one that it has inherited
+    /// from an earlier epoch.
     pub certificate: Option<Certificate>,
     /// When the author first saw a receipt for the exchange.
     pub receipt: Option<Timestamp>,
@@ -64,14 +65,15 @@ impl Payload for Statement {
                 vote::Error::Cbor(error) => error.into(),
                 other => cose::Error::Payload(other.to_string()),
             })?;
-        if let Some(leaf) = certificate.as_ref().map(Certificate::leaf) {
+        if let Some(certificate) = &certificate {
+            let leaf = certificate.leaf();
             if leaf.exchange != exchange {
                 return Err(cose::Error::Payload(format!(
                     "the certificate is for exchange {}, and the statement for {exchange}",
                     leaf.exchange
                 )));
             }
-            if leaf.round >= round {
+            if leaf.round >= round && certificate.epoch() >= Some(epoch) {
                 return Err(cose::Error::Payload(format!(
                     "the certificate is of round {}, expected one below the statement's {round}",
                     leaf.round

@@ -60,7 +60,16 @@ impl Stage {
     }
 
     /// The same, in a cluster that was made and does not run yet.
-    pub async fn take(mut cluster: Cluster, place: Place) -> anyhow::Result<Self> {
+    pub async fn take(cluster: Cluster, place: Place) -> anyhow::Result<Self> {
+        Ok(Box::pin(Self::take_after(cluster, place, async |_| ())).await?.0)
+    }
+
+    /// The same after a `prelude` in which all members are honest, with what that gives.
+    pub async fn take_after<T>(
+        mut cluster: Cluster,
+        place: Place,
+        prelude: impl AsyncFnOnce(&Cluster) -> T,
+    ) -> anyhow::Result<(Self, T)> {
         // After the leader's end there is time for the rogue to stand for election before anybody else does.
         cluster.adjust(|config| {
             config.raft.election_min_millis = LEASE.as_millis() as u64;
@@ -77,6 +86,7 @@ impl Stage {
         let client = Client::new(cluster.trust.clone(), patient(0))?;
         let mut before = people.seal(&cluster, Protocol::Cmp2, HOUR)?;
         ensure!(open(&client, &people, &mut before).await? == mail(), "the mail comes back changed");
+        let given = prelude(&cluster).await;
         level(&cluster, &all).await?;
         let leads = cluster.leader().await?;
         let liar = match place {
@@ -99,7 +109,7 @@ impl Stage {
         let grant = stands.await?;
         let branch = Branch::left_by(&cluster, liar).await?;
         let honest = all.into_iter().filter(|node| *node != liar).collect();
-        Ok(Self { cluster, people, before, rogue, honest, branch, grant })
+        Ok((Self { cluster, people, before, rogue, honest, branch, grant }, given))
     }
 
     /// The rogue's name.

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use fairpost_api::v1::epochs_server::Epochs;
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
-    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetNextCardRequest, GetNextCardResponse,
+    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetClosingRequest, GetClosingResponse,
+    GetNextCardRequest, GetNextCardResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
     OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
     ReshareResponse,
 };
 use fairpost_proto::ceremony::NewShares;
 use fairpost_proto::change::ApprovedChange;
-use fairpost_proto::ids::Digest;
+use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::trust::Trust;
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
@@ -21,6 +22,7 @@ use zeroize::Zeroizing;
 use super::auth::Gate;
 use super::engines::{Engines, Pending, Serving};
 use super::error::{self, Answer};
+use crate::epochs::hand_over::HandOver;
 use crate::epochs::joining::{self, Joining};
 use crate::epochs::known::Begun;
 use crate::epochs::member::Member;
@@ -50,6 +52,15 @@ impl EpochService {
     /// The engine of the epoch that this change ends.
     fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<Serving>> {
         self.engines.get(change.change().epoch() - 1)
+    }
+
+    /// The hand-over of the epoch that has ended, for a member of the next one.
+    fn handing_over<T>(&self, epoch: u32, request: &Request<T>) -> Result<HandOver, Status> {
+        let newest = self.history.trust();
+        let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
+        Gate::new(next.unwrap_or(newest.view())).member(request)?;
+        let engine = self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch does not run here"))?;
+        Ok(engine.member.hand_over.clone())
     }
 
     /// The epoch that waits for its shares, for an operator or a member.
@@ -221,6 +232,22 @@ impl Epochs for EpochService {
         let size = claims.size();
         let piece = off(move || claims.piece(offset, take_over::PIECE).map_err(error::internal)).await?;
         Ok(Response::new(GetClaimsResponse { size, piece }))
+    }
+
+    async fn get_closing(&self, request: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
+        let hand_over = self.handing_over(request.get_ref().epoch, &request)?;
+        let exchange = ExchangeId::from_slice(&request.get_ref().exchange);
+        let exchange = exchange.ok_or_else(|| malformed("exchange", &"an id has 32 bytes"))?;
+        hand_over.closer().await?.closing(exchange, hand_over.has_given_up_before()).await.map(Response::new)
+    }
+
+    async fn list_exchange_ids(
+        &self,
+        request: Request<ListExchangeIdsRequest>,
+    ) -> Answer<ListExchangeIdsResponse> {
+        let hand_over = self.handing_over(request.get_ref().epoch, &request)?;
+        let closer = hand_over.closer().await?.clone();
+        off(move || closer.list(request.get_ref(), hand_over.has_given_up_before())).await.map(Response::new)
     }
 }
 

@@ -51,7 +51,7 @@ use super::exchange::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::halt::halted;
-use crate::ledger::{Exchange, Owner};
+use crate::ledger::{Exchange, Owner, Stage};
 use crate::store::VerifiedToken;
 
 /// How often undecided is said again.
@@ -241,7 +241,7 @@ async fn verdict(
 /// Waits until the exchange is left to the next epoch, of whose verdict nothing would be heard here.
 async fn handed_over(contact: &Contact, admitted: &Admitted) {
     let tenure = contact.ledger.tenure();
-    tenure.closed().await;
+    tenure.reached(Stage::is_final).await;
     if tenure.owner_of(admitted.nro.bytes()) == Owner::This {
         pending().await
     }

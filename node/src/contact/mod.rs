@@ -33,7 +33,7 @@ use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::Drain;
 use crate::host::spans::step;
-use crate::ledger::{Exchange, Exchanges as _, revoked};
+use crate::ledger::{Exchange, Exchanges as _, Stage, revoked};
 use crate::members::{MemberClients, error};
 use crate::recovery::fork::Orders;
 use crate::recovery::healing::Waiting;
@@ -317,7 +317,12 @@ impl Contact {
         let started = Instant::now();
         let mut missing = None;
         loop {
-            match self.collector.token_since(exchange, since).await {
+            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, Stage::Frozen));
+            let token = tokio::select! {
+                token = self.collector.token_since(exchange, since) => token,
+                () = frozen => return Err(error::unavailable("the next epoch decides this exchange: ask again")),
+            };
+            match token {
                 Ok((exchange, token)) => {
                     metrics::stage("finish", started.elapsed());
                     metrics::verdicts(exchange.leaf.verdict).increment(1);

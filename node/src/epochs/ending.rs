@@ -10,6 +10,7 @@ use fairpost_proto::change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
+use fairpost_proto::level::Level;
 use fairpost_proto::threshold::Share;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
@@ -25,6 +26,9 @@ use crate::witness;
 const LEAD: Span = Span::from_seconds(5);
 /// How much later it may begin.
 const LATEST: Span = Span::from_seconds(3600);
+
+/// How much later than necessary a start is proposed, so that the others can sign it in time.
+const MARGIN: Span = Span::from_seconds(20);
 
 /// Why it does not end so.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +56,13 @@ pub enum Error {
 /// Whether all that a server has voted for by now, at this time of its clock, was created before this.
 pub fn is_in_time(from: Timestamp, now: Timestamp, skew: Span) -> bool {
     from >= earliest(now, skew)
+}
+
+/// The start to propose now.
+pub fn next_start(now: Timestamp, skew: Span) -> Timestamp {
+    let from = now.plus(skew).plus(skew).plus(MARGIN);
+    // What is created in a second belongs to one epoch.
+    Timestamp::from_seconds(from.seconds()).unwrap_or(from)
 }
 
 fn earliest(now: Timestamp, skew: Span) -> Timestamp {
@@ -103,7 +114,7 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// Signs the next view, once and for all; gives the same again if it has signed one before, whatever is asked for.
+    /// Signs the next view, once and for all; gives the same view again if it has signed one before, whatever is asked for.
     ///
     /// From then on this server votes for nothing that is created after the next epoch has begun. All that it has voted for by now was created
     /// earlier: no entry is more than the skew ahead of its clock, and no mail more than that ahead of its entry. A server that was away while the
@@ -115,7 +126,7 @@ impl Ending {
     pub fn end(&self, request: &EndEpochRequest, now: Timestamp) -> Result<Given, Error> {
         let _writing = self.writing.lock();
         let (successor, is_new) = match self.files.successor(&self.trust)? {
-            Some(signed) => (signed, false),
+            Some(signed) => (self.move_start(signed, request, now)?, false),
             None if request.change.is_empty() => return Err(Error::Nothing),
             None => (self.choose(request, now)?, true),
         };
@@ -129,8 +140,40 @@ impl Ending {
         };
         let start = EpochStart::new(&successor.view, successor.from);
         let start = Signed::sign(start, key_id(&self.identity.verifying_key()), &self.identity);
-        let asked = self.files.asked()?.unwrap_or_default();
+        let asked = EndEpochRequest {
+            from_millis: successor.from.millis(),
+            ..self.files.asked()?.unwrap_or_default()
+        };
         Ok(Given { view: successor.view, share, start, asked, is_new })
+    }
+
+    /// The view that this server has signed, with the start that is asked for if it may sign that too.
+    ///
+    /// Otherwise a change would hang if a member that had voted since the first start was needed for the quorum.
+    /// Claims need one border, so this takes level 4.
+    fn move_start(
+        &self,
+        signed: Successor,
+        request: &EndEpochRequest,
+        now: Timestamp,
+    ) -> Result<Successor, Error> {
+        let skew = self.trust.view().parameters().skew;
+        let from = Timestamp::from_millis(request.from_millis).filter(|from| {
+            // Nobody decides new exchanges between the earliest start that was signed and the one that counts.
+            let is_soon = *from <= next_start(now, skew).plus(skew).plus(MARGIN);
+            signed.view.level() >= Level::FOURTH && is_in_time(*from, now, skew) && is_soon
+        });
+        let Some(from) = from else { return Ok(signed) };
+        let moved = Successor { view: signed.view, from };
+        // "Nothing after this time" implies the same of a later one. An earlier one is a new promise.
+        if from < signed.from {
+            if self.ledger.tenure().ends().is_some_and(|end| end.is_agreed) {
+                return Ok(Successor { from: signed.from, ..moved });
+            }
+            self.ledger.tenure().end(End { with: from, is_agreed: false });
+            self.files.put_successor(&moved)?;
+        }
+        Ok(moved)
     }
 
     /// Has this server never end its epoch by this change. Gives whether that is too late: it has signed the next view.

@@ -2,6 +2,9 @@
 //!
 //! # Specification
 //!
+//! From level 4 on it lets what is in flight finish for a moment, freezes, and erases its share: see [`super::closing`].
+//! Below level 4 it hands over by claims:
+//!
 //! 1. **Stop.** When the next epoch begins, the server has nothing new ordered. It first needs to know what the epoch before has left to it.
 //! 2. **Close.** Once it has all that the leader has ordered, it writes its [claims](Claims): what it has voted for, what stands in its ledger, and
 //!    what earlier epochs have not left. It votes for nothing else from then on. The next epoch [takes over](super::take_over) what a quorum leaves.
@@ -25,25 +28,35 @@ use std::time::Duration;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::level::Level;
 use fairpost_proto::trust::Trust;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tonic::Status;
 use tracing::{info, warn};
 
+use super::closing::{Closer, Inheritance};
 use super::known::{self, Begun, Files};
 use super::revocations;
 use super::take_over::TakeOver;
 use super::waiting::{self, Pauses, persist};
 use crate::consensus::{self, sequencer};
+use crate::history;
 use crate::host::halt::halted;
+use crate::ledger::claims;
 use crate::ledger::{Claims, Stage};
 use crate::members::MemberClients;
-use crate::store::{self, Ledger};
-use crate::witness;
+use crate::store::{self, IdPage, Ledger};
+use crate::witness::store::Index;
+use crate::witness::{self, copies};
 
 /// How long a server waits for the leader to stop, beyond the skew. By then no honest server has anything ordered.
 const LEADER_TIME: Duration = Duration::from_secs(20);
+/// How long exchanges in flight get to finish before this server freezes. The others take a later round in the next epoch.
+const DRAIN: Duration = Duration::from_secs(1);
+/// The tokens of so many last entries are waited for.
+const DRAINED_ENTRIES: u64 = 16;
 /// How long a member may take to say how it is.
 const ANSWER: Duration = Duration::from_secs(2);
 
@@ -65,6 +78,10 @@ pub struct Options {
     pub files: Files,
     pub ledger: Ledger,
     pub witness: witness::Handle,
+    pub copies: copies::Handle,
+    pub history: history::Handle,
+    /// If the epoch before hands over by closings.
+    pub inheritance: Option<Arc<Inheritance>>,
     pub consensus: consensus::Handle,
     pub sequencer: sequencer::Handle,
     pub peers: Arc<MemberClients>,
@@ -80,12 +97,18 @@ pub struct Options {
 pub struct HandOver {
     own: Arc<Options>,
     is_settled: Arc<AtomicBool>,
+    closer: Closer,
+    /// Whether it has frozen, and that is on disk.
+    is_frozen: watch::Sender<bool>,
 }
 
 impl HandOver {
     pub fn new(options: Options) -> Self {
         let is_settled = Arc::new(options.files.is_settled().into());
-        Self { own: Arc::new(options), is_settled }
+        let Options { ledger, witness, history, inheritance, .. } = &options;
+        let closer = Closer::new(ledger.clone(), witness.clone(), history.clone(), inheritance.clone());
+        let is_frozen = watch::Sender::new(options.files.is_frozen());
+        Self { own: Arc::new(options), is_settled, closer, is_frozen }
     }
 
     /// What comes after this epoch, and how far this server is with it.
@@ -116,9 +139,9 @@ impl HandOver {
         self.own.begun.as_ref().filter(|begun| !begun.is_after_loss()).map(Begun::last_deadline_before)
     }
 
-    /// Whether no claims are to be expected from the epoch before: it is lost, was retired by hand, or its last
+    /// Whether nothing is to be expected from the epoch before: it is lost, was retired by hand, or its last
     /// deadline has passed.
-    fn has_given_up_before(&self) -> bool {
+    pub fn has_given_up_before(&self) -> bool {
         self.last_deadline_before().is_none_or(|deadline| deadline < self.own.ledger.state().time)
             || self.own.files.is_before_retired()
     }
@@ -142,12 +165,40 @@ impl HandOver {
                 () = self.take_over() => {}
                 () = self.end() => {}
             }
-            tokio::join!(self.close(), self.erase());
+            if self.next().await.view().level() >= Level::FOURTH {
+                self.freeze().await;
+                tokio::join!(self.erase_share(), self.prepare_list());
+            } else {
+                tokio::join!(self.close(), self.erase());
+            }
         };
-        let all = async { tokio::join!(self.hear_of_take_over(), self.hand_on_revocations(), ending) };
+        let all = async { tokio::join!(self.inherit(), self.hand_on_revocations(), ending) };
         tokio::select! {
             () = halted(&mut stop) => {}
             _ = Box::pin(all) => {}
+        }
+    }
+
+    /// What answers the next epoch's members, once this server has frozen. It waits for that if it is imminent.
+    pub async fn closer(&self) -> Result<&Closer, Status> {
+        let Options { ledger, witness, .. } = &*self.own;
+        let will_freeze = witness.may_sign() && ledger.tenure().ends().is_some_and(|end| end.is_agreed);
+        // Such a server does not know all that it has signed.
+        if witness.is_set_back() || witness.has_lost_store() || !will_freeze && !*self.is_frozen.borrow() {
+            return Err(Status::failed_precondition(
+                "this server can't tell what it has signed in that epoch",
+            ));
+        }
+        match timeout(2 * DRAIN, self.is_frozen.subscribe().wait_for(|is_frozen| *is_frozen)).await {
+            Ok(Ok(_)) => Ok(&self.closer),
+            _ => Err(Status::aborted("this server has not closed its epoch yet: retry")),
+        }
+    }
+
+    async fn inherit(&self) {
+        match &self.own.inheritance {
+            Some(inheritance) => inheritance.complete().await,
+            None => self.hear_of_take_over().await,
         }
     }
 
@@ -155,7 +206,8 @@ impl HandOver {
     async fn take_over(&self) {
         let Options { trust, files, ledger, credentials, begun, .. } = &*self.own;
         let (own, tenure) = (trust.view(), ledger.tenure());
-        let is_done = matches!(tenure.stage(), Stage::Closed(_))
+        let is_done = tenure.stage().is_final()
+            || tenure.has_closings()
             || self.has_given_up_before() && tenure.has_taken_over();
         let begun = begun.as_ref().filter(|begun| !begun.is_after_loss() && !is_done);
         if let Some((begun, before)) =
@@ -176,7 +228,7 @@ impl HandOver {
         info!("this epoch decides the exchanges that the one before has left");
     }
 
-    /// Waits until the next epoch has its view, and gives the trust with it.
+    /// Waits until the next epoch has its view, and gives the trust that ends with it.
     async fn next(&self) -> Arc<Trust> {
         let (own, mut newest) = (self.own.trust.view().epoch(), self.own.newest.clone());
         let next = newest.wait_for(|newest| newest.view().epoch() > own).await.map(|next| Arc::clone(&next));
@@ -197,13 +249,66 @@ impl HandOver {
         self.next().await;
         let Some(end) = ledger.tenure().ends() else { return pending().await };
         let pauses = Pauses::new();
-        while !self.has_taken_over() {
+        // Closings are passed on exchange by exchange, and need not be complete for that.
+        while !self.has_taken_over() && !ledger.tenure().has_closings() {
             tokio::select! {
                 () = ledger.tenure().taken_over() => {}
                 () = pauses.pause() => {}
             }
         }
         waiting::until(end.with).await;
+    }
+
+    async fn freeze(&self) {
+        let Options { files, ledger, witness, sequencer, .. } = &*self.own;
+        if files.is_frozen() {
+            return;
+        }
+        let drain = async {
+            let ordering = sequencer.pause().await;
+            ledger.tenure().reach(Stage::Stopped);
+            drop(ordering);
+            self.catch_up().await;
+            let pauses = Pauses::new();
+            while !self.has_last_tokens().unwrap_or(true) {
+                pauses.pause().await;
+            }
+        };
+        let _ = timeout(DRAIN, Box::pin(drain)).await;
+        ledger.tenure().reach(Stage::Stopped);
+        let pauses = Pauses::new();
+        // Only a server that may sign knows all that it has signed.
+        while !witness.may_sign() {
+            pauses.pause().await;
+        }
+        let voting = witness.pause_voting().await;
+        ledger.tenure().reach(Stage::Frozen);
+        drop(voting);
+        let files = files.clone();
+        persist("keeping that this epoch is frozen", move || files.put_frozen()).await;
+        self.is_frozen.send_replace(true);
+        info!("has closed: the next epoch decides what is undecided");
+    }
+
+    /// Whether the tokens of the last entries have arrived. They need not be verified yet.
+    fn has_last_tokens(&self) -> Result<bool, Error> {
+        let Options { ledger, copies, .. } = &*self.own;
+        for sequence in ledger.last().saturating_sub(DRAINED_ENTRIES)..=ledger.last() {
+            for leaf in ledger.block(sequence)?.into_iter().flat_map(|block| block.leaves) {
+                if !copies.has(&leaf.exchange, leaf.verdict)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    async fn prepare_list(&self) {
+        let pauses = Pauses::new();
+        while !self.has_taken_over() {
+            pauses.pause().await;
+        }
+        self.closer.prepare_list().await;
     }
 
     async fn close(&self) {
@@ -253,15 +358,11 @@ impl HandOver {
 
     fn write_claims(&self) -> Result<Claims, Error> {
         let Options { files, ledger, witness, .. } = &*self.own;
-        let (voted, (since, mut claimed)) = (witness.all_voted()?, ledger.tenure().claimed_before()?);
-        for sequence in 1..=ledger.last() {
-            let leaves = ledger.block_once(sequence)?.into_iter().flat_map(|block| block.leaves);
-            claimed.extend(
-                leaves.map(|leaf| leaf.exchange).filter(|exchange| voted.binary_search(exchange).is_err()),
-            );
-        }
-        claimed.extend(voted);
-        Ok(files.put_claims(&Claims::encode(since, claimed))?)
+        let kept = ledger.tenure().claimed_before();
+        let voted = IdPage::chain(|from| witness.exchange_ids(Index::Voted, from));
+        let lists =
+            vec![voted, IdPage::chain(|from| ledger.exchange_ids(from)), kept.exchanges(&IdPage::FIRST)?];
+        Ok(files.put_claims(kept.since, claims::merge(lists, 1))?)
     }
 
     async fn erase(&self) {
@@ -272,10 +373,16 @@ impl HandOver {
                 () = &mut heard => {}
                 () = self.settle() => heard.await,
             }
+        }
+        self.erase_share().await;
+    }
+
+    async fn erase_share(&self) {
+        if !self.own.files.is_settled() {
             let files = self.own.files.clone();
             persist("keeping that this epoch is settled", move || files.put_settled()).await;
-            self.is_settled.store(true, Ordering::Relaxed);
         }
+        self.is_settled.store(true, Ordering::Relaxed);
         let witness = self.own.witness.clone();
         persist("erasing the share", move || witness.erase_share()).await;
         if self.own.witness.is_share_erased() {
@@ -313,7 +420,9 @@ impl HandOver {
                 // Else it was in a branch that this server has left, and may come again.
                 None => Ok(!ledger.tenure().is_claimed_before(&exchange)),
             };
-            if witness.token(&exchange)?.is_none() && (witness.has_voted(&exchange)? || may_vote()?) {
+            if witness.token(&exchange)?.is_none()
+                && (witness.voted_round(&exchange)?.is_some() || may_vote()?)
+            {
                 lacking.push(exchange);
             }
         }

@@ -8,6 +8,7 @@ use fairpost_api::v1::EndEpochRequest;
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::epoch;
 use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::level::Level;
 use fairpost_proto::threshold::Share;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
@@ -15,6 +16,7 @@ use prost::Message as _;
 
 use crate::keys::public_file;
 use crate::ledger::Claims;
+use crate::ledger::claims::Ascending;
 
 /// Why one of its files is not used.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +59,11 @@ impl Begun {
         epoch::last_deadline(self.trust.view(), self.from)
     }
 
+    /// Whether the epoch before hands over by closings.
+    pub fn has_closings(&self) -> bool {
+        self.trust.view().level() >= Level::FOURTH && !self.is_after_loss()
+    }
+
     /// Whether the servers of the epoch before are lost.
     pub fn is_after_loss(&self) -> bool {
         epoch::is_after_loss(&self.starts)
@@ -84,6 +91,7 @@ pub struct Files {
     retired: PathBuf,
     signature: PathBuf,
     claims: PathBuf,
+    frozen: PathBuf,
     settled: PathBuf,
     copied: PathBuf,
     archived: PathBuf,
@@ -104,6 +112,7 @@ impl Files {
             retired: file("epoch-retired"),
             signature: file("epoch-signature"),
             claims: file("claims"),
+            frozen: file("epoch-frozen"),
             settled: file("epoch-settled"),
             copied: file("epoch-copied"),
             archived: file("epoch-archived"),
@@ -180,9 +189,11 @@ impl Files {
     }
 
     /// Keeps, synced, what this server claims.
-    pub fn put_claims(&self, bytes: &[u8]) -> Result<Claims, Error> {
-        put(&self.claims, bytes)?;
-        Claims::open(&self.claims).map_err(|source| Error::Io { path: self.claims.clone(), source })
+    pub fn put_claims(&self, since: Timestamp, exchanges: Ascending<'_>) -> Result<Claims, Error> {
+        let written = public_file::write_with(&self.claims, |file| Claims::write(file, since, exchanges));
+        written
+            .and_then(|()| Claims::open(&self.claims))
+            .map_err(|source| Error::Io { path: self.claims.clone(), source })
     }
 
     /// Where the claims are kept of the member at this place of the view before.
@@ -195,7 +206,16 @@ impl Files {
         claims(&self.path_of_claims_before(member))
     }
 
-    /// Whether a quorum has the tokens of all that it claims: then nothing needs this epoch's shares any more.
+    /// Whether this server gives no vote and no share in this epoch any more.
+    pub fn is_frozen(&self) -> bool {
+        self.frozen.exists()
+    }
+
+    pub fn put_frozen(&self) -> Result<(), Error> {
+        put(&self.frozen, b"")
+    }
+
+    /// Whether nothing needs this epoch's shares any more.
     pub fn is_settled(&self) -> bool {
         self.settled.exists()
     }

@@ -32,7 +32,7 @@ use super::successor::{self, Successor};
 use super::words::{self, Word};
 use crate::host::clock;
 use crate::host::halt::halted;
-use crate::ledger::{Claims, End, Stage};
+use crate::ledger::{Claims, End, Stage, Tenure};
 use crate::members;
 use crate::members::calls::connect;
 
@@ -123,8 +123,11 @@ impl Member {
             Ok(others) => others,
             Err(error) => return debug!(%error, "the other members can't be asked"),
         };
+        let mut may_move = true;
         while newest.borrow_and_update().view().epoch() == self.ending.trust.view().epoch() {
-            match self.gather(&others).await {
+            // By turns: a start that is past may still suit all who are needed.
+            may_move = !may_move;
+            match self.gather(&others, may_move).await {
                 Ok(Some(begun)) => {
                     if let Err(error) = Arc::clone(&self).take_next(begun).await {
                         debug!(%error, "the next epoch is not taken");
@@ -141,13 +144,24 @@ impl Member {
         }
     }
 
-    /// The next epoch, if enough have signed the same.
+    /// The next epoch, if enough have signed the same. If `may_move`, a start that has come too near is put off.
     async fn gather(
         self: &Arc<Self>,
         others: &[(u16, EpochsClient<Channel>)],
+        may_move: bool,
     ) -> Result<Option<Begun>, Error> {
         let own = Arc::clone(self);
-        let own = spawn_blocking(move || own.ending.end(&EndEpochRequest::default(), clock::now()));
+        let own = spawn_blocking(move || {
+            let (now, skew) = (clock::now(), own.ending.trust.view().parameters().skew);
+            let given = own.ending.end(&EndEpochRequest::default(), now)?;
+            if !may_move || ending::is_in_time(given.start.payload().from, now, skew) {
+                return Ok(given);
+            }
+            own.ending.end(
+                &EndEpochRequest { from_millis: ending::next_start(now, skew).millis(), ..given.asked },
+                now,
+            )
+        });
         let own = EndEpochResponse::from(own.await??);
         let request = own.asked.clone().unwrap_or_default();
         let asked = others.iter().map(|(index, server)| {
@@ -190,8 +204,9 @@ impl Member {
         if self.newest.borrow().view().epoch() == next.epoch() {
             return Ok(false);
         }
+        let signed = self.ending.files.successor(own)?;
         self.ending.files.put_next(begun)?;
-        self.ending.ledger.tenure().end(End { with: begun.from, is_agreed: true });
+        end_epoch(self.ending.ledger.tenure(), signed.as_ref(), Some(begun));
         self.newest.send_replace(Arc::new(begun.trust.clone()));
         self.successor.succession.changed.notify_one();
         info!(epoch = next.epoch(), from = %begun.from, "the next epoch has its view: its servers decide what is created from then on");
@@ -233,6 +248,22 @@ impl Member {
             }
         });
         join_all(told).await;
+    }
+}
+
+/// Tells the tenure when its epoch ends: by the view that this server has `signed`, and by the one that is agreed.
+pub fn end_epoch(tenure: &Tenure, signed: Option<&known::Successor>, next: Option<&Begun>) {
+    if let Some(signed) = signed {
+        tenure.end(End { with: signed.from, is_agreed: false });
+    }
+    if let Some(next) = next {
+        // Where members sign several starts for a view, others may go by the earliest.
+        if let Some(signed) =
+            signed.filter(|signed| next.has_closings() && signed.view.digest() == next.trust.view().digest())
+        {
+            tenure.keep_promised_end(signed.from);
+        }
+        tenure.end(End { with: next.from, is_agreed: true });
     }
 }
 

@@ -8,15 +8,16 @@
 //! 2. The next epoch's members get their shares ([`joining`]).
 //! 3. `q` members of this epoch sign the next view, and say when it begins ([`ending`]). An operator's command leads
 //!    this; once a member has signed, the members finish it themselves ([`member`]).
-//! 4. The old epoch leaves its undecided exchanges to the new one, and erases its shares ([`hand_over`],
-//!    [`take_over`]).
+//! 4. The old epoch leaves its undecided exchanges to the new one, and erases its shares ([`hand_over`]): by
+//!    [closings](closing), or below level 4 by claims ([`take_over`]).
 //! 5. What it has decided goes into every member's [history](crate::history), and its engine retires.
 //!
 //! # Guarantees
 //!
-//! - A member signs one next view, and one time ([`ending::Ending::end`]; test `members_change_again_and_again`).
+//! - A member signs one next view, and keeps to the earliest time that it has signed ([`ending::Ending::end`]; test `members_change_again_and_again`).
 //! - It votes for no exchange that belongs to another epoch ([`crate::ledger::tenure`]).
 
+pub mod closing;
 pub mod ending;
 pub mod hand_over;
 pub mod joining;

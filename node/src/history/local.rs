@@ -107,19 +107,7 @@ impl LocalEpoch {
     fn handed_over(&self) -> Result<Vec<VerdictRecord>, Error> {
         let mut records = Vec::new();
         for id in self.witness.all_handed()? {
-            if let Some((exchange, certificate)) = self.witness.handed_over(&id)?
-                && let Some(token) = self.ledger.token(&id, exchange.leaf.verdict)?
-            {
-                records.push(VerdictRecord {
-                    epoch: self.view.epoch(),
-                    leaf: exchange.leaf,
-                    nro: Some(exchange.nro),
-                    evidence: exchange.evidence,
-                    dropped: None,
-                    certificate: Some(certificate.to_bytes()),
-                    token: token.to_bytes(),
-                });
-            }
+            records.extend(self.witness.verdict_record(&id)?);
         }
         Ok(records)
     }

@@ -36,6 +36,7 @@ use fairpost_api::v1::{Holding, HoldingState, Holdings};
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
+use fairpost_proto::view::View;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{error, info};
@@ -181,7 +182,7 @@ impl Handle {
     }
 
     /// The verdict on this exchange, if a past epoch has one here.
-    pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, store::Error> {
+    pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         let found = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
         let mut found = found.inspect_err(|error| self.note_failure(error))?.flatten();
         let archives: Vec<Archive> = self.0.archives.lock().values().cloned().collect();
@@ -190,7 +191,51 @@ impl Handle {
                 found = archive.get(exchange)?;
             }
         }
+        let engines: Vec<_> = self.0.local.borrow().values().cloned().collect();
+        for frozen in engines.iter().filter(|local| local.ledger.tenure().is_frozen()) {
+            if found.is_none() {
+                found = frozen.witness.verdict_record(exchange)?;
+            }
+        }
         Ok(found)
+    }
+
+    /// Whether the store has a token of this exchange.
+    pub fn has(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
+        let found = self.store().map(|store| store.has(exchange)).transpose();
+        Ok(found.inspect_err(|error| self.note_failure(error))? == Some(true))
+    }
+
+    /// Stores a verdict that was verified.
+    pub fn put(&self, view: &View, record: VerdictRecord) -> Result<(), store::Error> {
+        self.store_or_create()?.put_records(view, vec![record])
+    }
+
+    /// How many verdicts of the epochs before this one are stored; none if the store is damaged.
+    pub fn verdicts_before(&self, epoch: u32) -> Option<u64> {
+        let verdicts = (0..epoch).map(|earlier| self.state(earlier).verdicts).sum();
+        (!self.0.is_damaged.load(Ordering::Relaxed)).then_some(verdicts)
+    }
+
+    /// Whether the last epoch before this one is yet to be archived here, or more of any is to come from other members.
+    pub fn is_catching_up(&self, epoch: u32) -> bool {
+        (0..epoch).any(|earlier| {
+            let own = self.holding(earlier);
+            self.lags(&own) || earlier + 1 == epoch && own.state() != HoldingState::Archived
+        })
+    }
+
+    /// Whether at least one honest member has more verdicts of that epoch.
+    fn lags(&self, own: &Holding) -> bool {
+        let others = self.current_holdings(own.epoch);
+        others.iter().filter(|other| other.verdicts > own.verdicts).count() > self.trust().view().quorum().f()
+    }
+
+    /// Whether this epoch runs here, and has inherited everything by closings.
+    pub fn has_complete_closings(&self, epoch: u32) -> bool {
+        self.engine(epoch).is_some_and(|local| {
+            local.ledger.tenure().has_closings() && local.ledger.tenure().has_taken_over()
+        })
     }
 
     /// Whoever reads the store reports its errors here.
@@ -258,10 +303,7 @@ impl Handle {
     pub fn missing_epochs(&self, before: u32) -> Vec<u32> {
         let is_missing = |epoch: &u32| {
             let own = self.holding(*epoch);
-            let others = self.current_holdings(*epoch);
-            let faults = self.trust().view().quorum().f();
-            own.state() != HoldingState::Archived
-                || others.iter().filter(|other| other.verdicts > own.verdicts).count() > faults
+            own.state() != HoldingState::Archived || self.lags(&own)
         };
         (0..before).filter(is_missing).collect()
     }

@@ -1,19 +1,24 @@
 //! Writing files that are no secret, and that must not be lost or cut short: trust files, transcripts, proposals.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
 /// Writes a file so that after a crash, or if that fails, it is there whole, as it was or as it is to be; when this returns, as
 /// it is to be. Several processes of one machine may write the same one.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    write_with(path, |file| file.write_all(bytes))
+}
+
+/// The same for a file that is not in memory as a whole.
+pub fn write_with(path: &Path, fill: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) -> io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}", std::process::id()));
     let new = folder.join(name);
-    let written = File::create(&new).and_then(|mut file| {
-        file.write_all(bytes)?;
-        file.sync_all()?;
+    let written = File::create(&new).map(BufWriter::new).and_then(|mut file| {
+        fill(&mut file)?;
+        file.into_inner()?.sync_all()?;
         fs::rename(&new, path)
     });
     if written.is_err() {

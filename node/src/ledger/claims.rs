@@ -10,9 +10,10 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use sha2::{Digest as _, Sha256};
@@ -36,15 +37,31 @@ fn damaged(problem: &str) -> io::Error {
 }
 
 impl Claims {
-    /// The file for these exchanges, of all that were created after `since`.
-    pub fn encode(since: Timestamp, mut exchanges: Vec<ExchangeId>) -> Vec<u8> {
-        exchanges.sort_unstable();
-        exchanges.dedup();
-        let mut bytes = [&TAG[..], &since.millis().to_be_bytes()].concat();
-        bytes.reserve_exact((exchanges.len() + 1) * RECORD as usize);
-        bytes.extend(exchanges.iter().flat_map(ExchangeId::as_bytes));
-        let digest = Sha256::digest(&bytes);
-        bytes.extend(digest);
+    /// Writes the file for these exchanges, which ascend, of all that were created after `since`.
+    ///
+    /// # Errors
+    ///
+    /// If reading them or writing fails.
+    pub fn write(
+        mut to: impl Write,
+        since: Timestamp,
+        exchanges: impl Iterator<Item = io::Result<ExchangeId>>,
+    ) -> io::Result<()> {
+        let head = [&TAG[..], &since.millis().to_be_bytes()].concat();
+        to.write_all(&head)?;
+        let mut digest = Sha256::new_with_prefix(head);
+        for exchange in exchanges {
+            let exchange = exchange?;
+            digest.update(exchange.as_bytes());
+            to.write_all(exchange.as_bytes())?;
+        }
+        to.write_all(&digest.finalize())
+    }
+
+    #[cfg(test)]
+    pub(crate) fn encode(since: Timestamp, exchanges: Vec<ExchangeId>) -> Vec<u8> {
+        let (ascending, mut bytes) = (std::collections::BTreeSet::from_iter(exchanges), Vec::new());
+        Self::write(&mut bytes, since, ascending.into_iter().map(Ok)).unwrap();
         bytes
     }
 
@@ -92,7 +109,11 @@ impl Claims {
 
     /// All exchanges, ascending.
     pub fn exchanges(&self) -> impl Iterator<Item = io::Result<ExchangeId>> {
-        (0..self.count).step_by(TOGETHER as usize).flat_map(|first| {
+        self.exchanges_from(0)
+    }
+
+    fn exchanges_from(&self, place: u64) -> impl Iterator<Item = io::Result<ExchangeId>> {
+        (place..self.count).step_by(TOGETHER as usize).flat_map(|first| {
             match self.piece((first + 1) * RECORD, (self.count - first).min(TOGETHER) * RECORD) {
                 Ok(piece) => piece.as_chunks().0.iter().map(|id| Ok(ExchangeId::new(*id))).collect(),
                 Err(error) => vec![Err(error)],
@@ -106,16 +127,21 @@ impl Claims {
     ///
     /// If the disk fails.
     pub fn has(&self, exchange: &ExchangeId) -> io::Result<bool> {
+        Ok(self.search(exchange)?.is_ok())
+    }
+
+    /// As [`slice::binary_search`].
+    fn search(&self, exchange: &ExchangeId) -> io::Result<Result<u64, u64>> {
         let (mut low, mut high) = (0, self.count);
         while low < high {
             let middle = low.midpoint(high);
             match record(&self.file, middle + 1)?.cmp(exchange.as_bytes()) {
-                Ordering::Equal => return Ok(true),
+                Ordering::Equal => return Ok(Ok(middle)),
                 Ordering::Less => low = middle + 1,
                 Ordering::Greater => high = middle,
             }
         }
-        Ok(false)
+        Ok(Err(low))
     }
 
     /// Whether the member has never voted for this exchange, and never will. What can't be read says no such thing.
@@ -130,38 +156,74 @@ fn record(file: &File, place: u64) -> io::Result<[u8; 32]> {
     Ok(record)
 }
 
-/// What several members' claims amount to: a quorum leaves each exchange that was created after this time, but for these. None if they are too few.
-///
-/// # Errors
-///
-/// If the disk fails.
-pub fn together(mut all: Vec<&Claims>, quorum: usize) -> io::Result<Option<(Timestamp, Vec<ExchangeId>)>> {
-    all.sort_by_key(|claims| claims.since);
-    let Some(since) = quorum.checked_sub(1).and_then(|last| Some(all.get(last)?.since)) else {
-        return Ok(None);
-    };
-    all.retain(|claims| claims.since <= since);
-    let mut rests: Vec<_> = all.iter().map(|claims| claims.exchanges()).collect();
-    let mut heads = BinaryHeap::new();
-    for (place, rest) in rests.iter_mut().enumerate() {
-        heads.extend(rest.next().transpose()?.map(|first| Reverse((first, place))));
-    }
-    let (mut claimed, mut last, mut claims) = (Vec::new(), None, 0);
-    while let Some(Reverse((exchange, place))) = heads.pop() {
-        claims = if last.replace(exchange) == Some(exchange) { claims + 1 } else { 1 };
-        if all.len() - claims == quorum - 1 {
-            claimed.push(exchange);
+/// Exchanges in ascending order, without repetition.
+pub type Ascending<'a> = Box<dyn Iterator<Item = io::Result<ExchangeId>> + 'a>;
+
+/// The exchanges that are in at least `least` of these lists, in constant memory.
+pub fn merge(mut lists: Vec<Ascending<'_>>, least: usize) -> Ascending<'_> {
+    let (mut heads, mut spent) = (BinaryHeap::new(), (0..lists.len()).collect::<Vec<_>>());
+    let mut next = move || loop {
+        for place in spent.drain(..) {
+            let head = lists.get_mut(place).and_then(Iterator::next).transpose()?;
+            heads.extend(head.map(|head| Reverse((head, place))));
         }
-        let next = rests.get_mut(place).and_then(Iterator::next).transpose()?;
-        heads.extend(next.map(|next| Reverse((next, place))));
+        let Some(&Reverse((lowest, _))) = heads.peek() else { return Ok(None) };
+        while heads.peek().is_some_and(|Reverse((head, _))| *head == lowest) {
+            spent.extend(heads.pop().map(|Reverse((_, place))| place));
+        }
+        if spent.len() >= least {
+            return Ok(Some(lowest));
+        }
+    };
+    Box::new(std::iter::from_fn(move || next().transpose()))
+}
+
+/// What earlier epochs have kept: of all that was created after `since`, the exchanges that no quorum leaves.
+pub struct Kept {
+    pub since: Timestamp,
+    claims: Vec<Arc<Claims>>,
+    /// By so many of them an exchange is kept.
+    least: usize,
+}
+
+impl Kept {
+    /// Everything that was created until then, and nothing else.
+    pub const fn until(since: Timestamp) -> Self {
+        Self { since, claims: Vec::new(), least: 1 }
     }
-    Ok(Some((since, claimed)))
+
+    /// What these members' claims amount to; none if they are too few.
+    pub fn by(mut claims: Vec<Arc<Claims>>, quorum: usize) -> Option<Self> {
+        claims.sort_by_key(|claims| claims.since);
+        let since = claims.get(quorum.checked_sub(1)?)?.since;
+        claims.retain(|claims| claims.since <= since);
+        Some(Self { since, least: claims.len() + 1 - quorum, claims })
+    }
+
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn has(&self, exchange: &ExchangeId) -> io::Result<bool> {
+        let found = self.claims.iter().map(|claims| claims.has(exchange).map(usize::from));
+        Ok(found.sum::<io::Result<usize>>()? >= self.least)
+    }
+
+    /// The exchanges from this one on.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn exchanges(&self, from: &ExchangeId) -> io::Result<Ascending<'_>> {
+        let lists = self.claims.iter().map(|claims| {
+            let (Ok(place) | Err(place)) = claims.search(from)?;
+            Ok(Box::new(claims.exchanges_from(place)) as Ascending<'_>)
+        });
+        Ok(merge(lists.collect::<io::Result<_>>()?, self.least))
+    }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::io::Write as _;
-
     use super::*;
     use crate::testing::after;
 
@@ -217,17 +279,34 @@ pub(crate) mod tests {
         // Each exchange is claimed by the members whose bits its number has.
         let of = |member: u16, since| {
             let own: Vec<_> = (0..16).filter(|number| number & (1 << member) != 0).map(id).collect();
-            claims(after(since), &own)
+            Arc::new(claims(after(since), &own))
         };
         for times in [&[0, 0, 0, 0][..], &[0, 0, 0], &[0, 0, 9, 0], &[0, 5, 9, 0]] {
-            let all: Vec<Claims> = (0..).zip(times).map(|(member, since)| of(member, *since)).collect();
-            let (since, claimed) = together(all.iter().collect(), 3).unwrap().unwrap();
-            let first = since.plus(fairpost_proto::ids::Span::from_seconds(1));
+            let all: Vec<_> = (0..).zip(times).map(|(member, since)| of(member, *since)).collect();
+            let kept = Kept::by(all.clone(), 3).unwrap();
+            let from = |first| kept.exchanges(&first).unwrap().map(Result::unwrap).collect::<Vec<_>>();
+            let listed = from(ExchangeId::new([0; 32]));
+            let first = kept.since.plus(fairpost_proto::ids::Span::from_seconds(1));
             for exchange in (0..16).map(id) {
                 let leave = all.iter().filter(|claims| claims.leaves(&exchange, first)).count();
-                assert_eq!(claimed.contains(&exchange), leave < 3, "{times:?}");
+                assert_eq!(listed.contains(&exchange), leave < 3, "{times:?}");
+                assert_eq!(kept.has(&exchange).unwrap(), leave < 3, "{times:?}");
             }
+            assert_eq!(from(listed[2]), listed[2..]);
         }
-        assert!(together(vec![&of(0, 0), &of(1, 0)], 3).unwrap().is_none());
+        assert!(Kept::by(vec![of(0, 0), of(1, 0)], 3).is_none());
+    }
+
+    #[test]
+    fn merging_reads_no_further_than_it_gives() {
+        let numbered =
+            |number: u64| ExchangeId::from_slice(&[[0; 8], [0; 8], [0; 8], number.to_be_bytes()].concat());
+        let multiples =
+            |step| Box::new((1..).filter_map(move |it: u64| numbered(it * step)).map(Ok)) as Ascending<'_>;
+        let first = |least| {
+            merge(vec![multiples(2), multiples(3)], least).take(4).map(|id| id.unwrap().as_bytes()[31])
+        };
+        assert_eq!(first(1).collect::<Vec<_>>(), [2, 3, 4, 6]);
+        assert_eq!(first(2).collect::<Vec<_>>(), [6, 12, 18, 24]);
     }
 }

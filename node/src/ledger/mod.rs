@@ -46,4 +46,4 @@ pub use rebuild::{Claim, Held, Progress, Rebuild, Root, Verified};
 pub use record::{Block, Error, Exchange, State};
 pub(crate) use record::{read_place, read_time};
 pub use revoked::revoked;
-pub use tenure::{End, Owner, Stage, Tenure, created};
+pub use tenure::{Closings, End, Owner, Ownership, Stage, Tenure, created};

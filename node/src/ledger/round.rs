@@ -6,10 +6,11 @@
 //! has in the applied log. The leaf is
 //!
 //! 1. that of the certificate of the highest round among them, if there is one, only its round changed; else
-//! 2. Released, if `f + 1` of them first saw a receipt in time; its time is the (f+1)-th earliest of these; else
-//! 3. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if deadline and
+//! 2. the leaf that `f + 1` of them have [inherited](crate::epochs::closing) from an earlier epoch, likewise; else
+//! 3. Released, if `f + 1` of them first saw a receipt in time; its time is the (f+1)-th earliest of these; else
+//! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if deadline and
 //!    grace have passed. Its time is the (f+1)-th earliest of the statements' clocks; else
-//! 4. Expired, if deadline and grace have passed by the time of the entry that the statements are in. Its time is when they had;
+//! 5. Expired, if deadline and grace have passed by the time of the entry that the statements are in. Its time is when they had;
 //!
 //! else there is none, and the round is not opened. Of `f + 1` times, the earliest of which is taken, at least one is
 //! honest; and one of `f + 1` who saw a receipt has it, so that whoever collects the statements must hand it in.
@@ -96,20 +97,6 @@ impl Error {
     }
 }
 
-/// A statement that holds.
-struct Stated {
-    certificate: Option<Certificate>,
-    receipt: Option<Timestamp>,
-    clock: Timestamp,
-}
-
-impl Stated {
-    fn known(&self) -> Known {
-        let certified = self.certificate.as_ref().map(|certificate| *certificate.leaf());
-        Known { certified, receipt: self.receipt, clock: self.clock }
-    }
-}
-
 /// The NRO that was handed in, which says what exchange it is about. It is not checked yet.
 pub fn nro(opening: &Opening) -> Result<Signed<Nro>, Error> {
     Signed::parse(&opening.nro).map_err(Error::Nro)
@@ -137,7 +124,7 @@ pub fn open(
 ) -> Result<Leaf, Error> {
     let (exchange, expires) = (nro.payload().terms.exchange(), nro.payload().terms.expires);
     let round = last.next().ok_or(Error::NoMore(exchange))?;
-    let stated = statements(view, exchange, round, &opening.statements)?;
+    let known = statements(view, exchange, round, &opening.statements)?;
 
     let leaf = |verdict, time| Leaf {
         exchange,
@@ -152,7 +139,6 @@ pub fn open(
         evidence::check_at(level, view, leaf.verdict, &opening.nro, evidence, leaf.time)
             .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
     };
-    let known: Vec<Known> = stated.iter().map(Stated::known).collect();
     let time = match choose(&known, expires, view.quorum().f()) {
         Choice::Certified(certified) => {
             let handed_in = leaf(certified.verdict, certified.time);
@@ -192,9 +178,24 @@ pub fn open(
 pub struct Known {
     /// The leaf of the highest certificate that its author holds.
     pub certified: Option<Leaf>,
+    /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
+    /// keys of past members are not guarded for ever.
+    pub inherited: Option<Leaf>,
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,
     pub clock: Timestamp,
+}
+
+impl Known {
+    pub fn of(view: &View, statement: &Statement) -> Self {
+        let Statement { certificate, receipt, clock, .. } = statement;
+        let is_inherited = |certificate: &&Certificate| {
+            view.level() >= Level::FOURTH && certificate.epoch() < Some(view.epoch())
+        };
+        let inherited = certificate.as_ref().filter(is_inherited).map(|certificate| *certificate.leaf());
+        let certified = certificate.as_ref().filter(|_| inherited.is_none()).map(|it| *it.leaf());
+        Self { certified, inherited, receipt: *receipt, clock: *clock }
+    }
 }
 
 /// What the statements of a quorum decide.
@@ -213,6 +214,12 @@ pub fn choose(stated: &[Known], expires: Timestamp, f: usize) -> Choice {
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
         return Choice::Certified(certified);
+    }
+    // If an earlier epoch can have made a token, every honest member has inherited its leaf.
+    let inherited =
+        || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: Round::FIRST, ..leaf });
+    if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
+        return Choice::Certified(leaf);
     }
     let earliest = |times: Vec<Timestamp>| {
         let mut times = times;
@@ -235,12 +242,12 @@ fn statements(
     exchange: ExchangeId,
     round: Round,
     statements: &[Vec<u8>],
-) -> Result<Vec<Stated>, Error> {
+) -> Result<Vec<Known>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
     if needed != found {
         return Err(Error::Count { needed, found });
     }
-    let (mut before, mut stated): (Option<KeyId>, Vec<Stated>) = (None, Vec::with_capacity(needed));
+    let (mut before, mut stated): (Option<KeyId>, Vec<Known>) = (None, Vec::with_capacity(needed));
     for (place, bytes) in statements.iter().enumerate() {
         let signed =
             Signed::<Statement>::parse(bytes).map_err(|source| Error::Statement { place, source })?;
@@ -260,7 +267,7 @@ fn statement(
     round: Round,
     place: usize,
     signed: &Signed<Statement>,
-) -> Result<Stated, Error> {
+) -> Result<Known, Error> {
     let statement = signed.payload();
     signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
     let (expected, found) = (exchange, statement.exchange);
@@ -271,11 +278,11 @@ fn statement(
     if expected != found {
         return Err(Error::Round { place, expected, found });
     }
-    if let Some(certificate) = &statement.certificate {
+    let known = Known::of(view, statement);
+    if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
         certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
     }
-    let (receipt, clock) = (statement.receipt, statement.clock);
-    Ok(Stated { certificate: statement.certificate.clone(), receipt, clock })
+    Ok(known)
 }
 
 /// Whether a statement, by itself, would hold for this exchange and round.

@@ -1,22 +1,26 @@
 //! Which exchanges the members of an epoch decide: those that were created in it, and those that the epoch before has left, until it closes itself.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use super::claims::{self, Claims};
+use super::claims::{Claims, Kept};
 
 /// The time of an epoch, as far as it is known. It has neither beginning nor end at first.
 #[derive(Debug, Default)]
 pub struct Tenure {
     begins: OnceLock<Beginning>,
     ends: RwLock<Option<End>>,
+    /// The earliest end that this server has signed, where a quorum may have agreed on that as well as on another.
+    promised_end: OnceLock<Timestamp>,
+    /// Set if the epoch before has handed over by closings, and not by claims.
+    closings: OnceLock<Weak<dyn Closings>>,
     /// The claims of the members before, by their places in their view.
     before: watch::Sender<BTreeMap<u16, Arc<Claims>>>,
     /// Whether a quorum of this epoch has enough of those to vote by them.
@@ -31,6 +35,24 @@ struct Beginning {
     quorum: usize,
 }
 
+/// What the members of the epoch before know, [as they tell it](crate::epochs::closing).
+pub trait Closings: Send + Sync {
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> Ownership;
+    /// Whether they need not be asked any more.
+    fn are_complete(&self) -> bool;
+    /// Asks them about this exchange, once. It may stay unknown.
+    fn consult(self: Arc<Self>, exchange: ExchangeId) -> BoxFuture<'static, ()>;
+}
+
+/// Whose an exchange is that was created in an earlier epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ownership {
+    Unknown,
+    /// An earlier epoch has decided it, or may have without anybody remembering.
+    Earlier,
+    Inherited,
+}
+
 /// How far a server is with leaving its undecided exchanges to the next epoch.
 #[derive(Clone, Debug, Default)]
 pub enum Stage {
@@ -42,6 +64,14 @@ pub enum Stage {
     Closing,
     /// It votes for these exchanges, and never for another.
     Closed(Arc<Claims>),
+    /// From level 4 on, in place of the last two: it gives no vote and no share any more.
+    Frozen,
+}
+
+impl Stage {
+    pub const fn is_final(&self) -> bool {
+        matches!(self, Self::Closed(_) | Self::Frozen)
+    }
 }
 
 /// When an epoch ends.
@@ -74,6 +104,11 @@ impl Tenure {
         }
     }
 
+    /// This server votes for nothing that is created after this time, whatever a quorum has agreed.
+    pub fn keep_promised_end(&self, end: Timestamp) {
+        let _ = self.promised_end.set(end);
+    }
+
     /// This server has not said after all that it ends.
     pub fn goes_on(&self) {
         let mut ends = self.ends.write();
@@ -93,7 +128,9 @@ impl Tenure {
     pub fn owner(&self, created: Timestamp) -> Owner {
         if self.begins.get().is_some_and(|begins| created <= begins.behind) {
             Owner::Before
-        } else if self.ends().is_some_and(|ends| created > ends.with) {
+        } else if self.ends().is_some_and(|ends| created > ends.with)
+            || self.promised_end.get().is_some_and(|end| created > *end)
+        {
             Owner::Next
         } else {
             Owner::This
@@ -112,6 +149,7 @@ impl Tenure {
         match (self.owner(created), self.stage()) {
             (Owner::Next, _) => Owner::Next,
             (Owner::Before, _) if !self.was_left(exchange, created) => Owner::Before,
+            (_, Stage::Frozen) => Owner::Next,
             // Claims that can't be read allow no vote.
             (_, Stage::Closed(own)) if !own.has(exchange).unwrap_or(false) => Owner::Next,
             _ => Owner::This,
@@ -128,7 +166,7 @@ impl Tenure {
     pub fn turns_away(&self, nro: &[u8]) -> bool {
         match self.stage() {
             Stage::Deciding => false,
-            Stage::Stopped | Stage::Closing => true,
+            Stage::Stopped | Stage::Closing | Stage::Frozen => true,
             Stage::Closed(_) => self.owner_of(nro) != Owner::This,
         }
     }
@@ -138,6 +176,9 @@ impl Tenure {
 impl Tenure {
     /// Any quorum that has voted for an exchange has an honest member in common with a quorum that leaves it.
     fn was_left(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
+        if self.has_closings() {
+            return self.ownership(exchange, created) == Ownership::Inherited;
+        }
         let leave = self.before.borrow().values().filter(|claims| claims.leaves(exchange, created)).count();
         self.begins.get().is_some_and(|begins| leave >= begins.quorum)
     }
@@ -160,16 +201,22 @@ impl Tenure {
 
     /// Whether so many of the `members` before keep this exchange that no quorum can leave it any more.
     pub fn is_kept_before(&self, exchange: &ExchangeId, created: Timestamp, members: usize) -> bool {
+        if self.has_closings() {
+            return self.ownership(exchange, created) == Ownership::Earlier;
+        }
         let keep = self.before.borrow().values().filter(|claims| !claims.leaves(exchange, created)).count();
         self.begins.get().is_some_and(|begins| members.saturating_sub(keep) < begins.quorum)
     }
 
-    /// Whether this server has the claims of a quorum before.
+    /// Whether this server has the claims of a quorum before, or all of their closings.
     pub fn has_taken_over(&self) -> bool {
+        if self.has_closings() {
+            return self.closings().is_some_and(|closings| closings.are_complete());
+        }
         self.begins.get().is_some_and(|begins| self.before.borrow().len() >= begins.quorum)
     }
 
-    /// Waits until it has: in the first epoch for ever.
+    /// Waits until it has those claims: in the first epoch for ever.
     pub async fn taken_over(&self) {
         let mut heard = self.before.subscribe();
         while !self.has_taken_over() {
@@ -185,22 +232,59 @@ impl Tenure {
     /// Waits until a quorum can vote for the exchange of this NRO: an entry that comes too early would take another round.
     pub async fn until_votable(&self, nro: &[u8]) {
         let is_left = |created| self.owner(created) == Owner::Before;
-        if self.begins.get().is_some() && !*self.is_taken_over.borrow() && created(nro).is_some_and(is_left) {
+        let awaits_claims =
+            self.begins.get().is_some() && !self.has_closings() && !*self.is_taken_over.borrow();
+        if awaits_claims && created(nro).is_some_and(is_left) {
             let _ = self.is_taken_over.subscribe().wait_for(|is_taken_over| *is_taken_over).await;
         }
     }
 
-    /// What this server has to claim for earlier epochs: of all that was created after this time, they have left all but these exchanges.
-    ///
-    /// # Errors
-    ///
-    /// If the disk fails.
-    pub fn claimed_before(&self) -> io::Result<(Timestamp, Vec<ExchangeId>)> {
-        let Some(begins) = self.begins.get() else { return Ok((Timestamp::EPOCH, Vec::new())) };
-        let before = self.before.borrow().clone();
-        let together = claims::together(before.values().map(Arc::as_ref).collect(), begins.quorum)?;
+    /// What earlier epochs have kept by their claims, or because they never handed over.
+    pub fn claimed_before(&self) -> Kept {
+        let Some(begins) = self.begins.get() else { return Kept::until(Timestamp::EPOCH) };
+        let kept = Kept::by(self.before.borrow().values().cloned().collect(), begins.quorum);
         // The members before say what they like of later times.
-        Ok(together.filter(|(since, _)| *since < begins.behind).unwrap_or((begins.behind, Vec::new())))
+        kept.filter(|kept| kept.since < begins.behind).unwrap_or(Kept::until(begins.behind))
+    }
+}
+
+/// The same by closings.
+impl Tenure {
+    /// Whoever calls this keeps them alive.
+    pub fn inherit_by(&self, closings: Weak<dyn Closings>) {
+        let _ = self.closings.set(closings);
+    }
+
+    pub fn has_closings(&self) -> bool {
+        self.closings.get().is_some()
+    }
+
+    fn closings(&self) -> Option<Arc<dyn Closings>> {
+        self.closings.get()?.upgrade()
+    }
+
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> Ownership {
+        self.closings().map_or(Ownership::Unknown, |closings| closings.ownership(exchange, created))
+    }
+
+    /// None unless the exchange of this NRO was created before a hand-over by closings.
+    pub fn ownership_of(&self, nro: &[u8]) -> Option<Ownership> {
+        let (exchange, created) = self.closings.get().and_then(|_| terms(nro))?;
+        (self.owner(created) == Owner::Before).then(|| self.ownership(&exchange, created))
+    }
+
+    /// Whether an exchange may be [unknown](Ownership::Unknown).
+    pub fn lacks_closings(&self) -> bool {
+        self.has_closings() && !self.has_taken_over()
+    }
+
+    /// Asks the epoch before about the exchange of this NRO, if that is necessary.
+    pub async fn consult(&self, nro: &[u8]) {
+        if self.ownership_of(nro) == Some(Ownership::Unknown)
+            && let Some((closings, (exchange, _))) = self.closings().zip(terms(nro))
+        {
+            closings.consult(exchange).await;
+        }
     }
 }
 
@@ -210,13 +294,22 @@ impl Tenure {
         self.stage.borrow().clone()
     }
 
-    /// Goes on to this stage, unless the claims are made: those stay.
+    /// Goes on to this stage, unless it has reached a final one.
     pub fn reach(&self, stage: Stage) {
         self.stage.send_modify(|reached| {
-            if !matches!(reached, Stage::Closed(_)) {
+            if !reached.is_final() {
                 *reached = stage;
             }
         });
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        matches!(*self.stage.borrow(), Stage::Frozen)
+    }
+
+    /// Waits for a stage that is so.
+    pub async fn reached(&self, is: impl Fn(&Stage) -> bool) {
+        let _ = self.stage.subscribe().wait_for(is).await;
     }
 
     /// This server's claims, once it has closed.
@@ -273,6 +366,14 @@ mod tests {
         assert_eq!(two.owner_of(b"no NRO"), Owner::This);
     }
 
+    #[test]
+    fn a_promised_end_outlasts_a_later_agreement() {
+        let tenure = Tenure::default();
+        tenure.keep_promised_end(after(5));
+        tenure.end(End { with: after(10), is_agreed: true });
+        assert_eq!([5, 6].map(|second| tenure.owner(after(second))), [Owner::This, Owner::Next]);
+    }
+
     /// Two exchanges of the first epoch: their NROs and ids.
     fn exchanges() -> [(Vec<u8>, ExchangeId); 2] {
         let world = World::new();
@@ -303,17 +404,19 @@ mod tests {
         let ([(voted, id), (other, unclaimed)], tenure) = (exchanges(), Tenure::default());
         tenure.begin(after(10), 3);
         let votes = || [&voted, &other].map(|nro| tenure.votes_for(nro));
+        let kept = || (tenure.claimed_before().since, tenure.claimed_before().has(&id).unwrap());
         // Members 0, 1 and 2 have made a certificate, and 1 denies that.
         tenure.hear(1, claims(Timestamp::EPOCH, &[unclaimed]));
         tenure.hear(3, claims(Timestamp::EPOCH, &[]));
         tenure.hear(3, claims(Timestamp::EPOCH, &[]));
         assert_eq!((votes(), tenure.has_taken_over()), ([false, false], false));
-        assert_eq!(tenure.claimed_before().unwrap(), (after(10), vec![]));
+        assert_eq!(kept(), (after(10), false));
         tenure.hear(0, claims(Timestamp::EPOCH, &[id]));
         assert_eq!((votes(), tenure.has_taken_over()), ([false, false], true));
         // What the liar alone claims is left by the three others.
         tenure.hear(2, claims(Timestamp::EPOCH, &[id]));
         assert_eq!(votes(), [false, true]);
-        assert_eq!(tenure.claimed_before().unwrap(), (Timestamp::EPOCH, vec![id]));
+        assert_eq!(kept(), (Timestamp::EPOCH, true));
+        assert!(!tenure.claimed_before().has(&unclaimed).unwrap());
     }
 }

@@ -262,7 +262,7 @@ pub trait Orders: Clone + Send + Sync + 'static {
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>>;
 }
 
-/// Hands in again what the branches that this node left had evidence for, until each exchange has a verdict: if the evidence is refused, that it has
+/// Hands in again what the branches that this node left had evidence for, and what it inherits, until each exchange has a verdict: if the evidence is refused, that it has
 /// expired. And what opened later rounds in them, until the ledger has these rounds; and what operators had ordered there.
 pub async fn hand_in(
     view: Arc<View>,
@@ -306,7 +306,17 @@ async fn demands(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Resu
         {
             handed.push(take(turn, ledger.clone(), witness.clone(), orders.clone()));
         }
-        let Some(done) = handed.next().await else { return Ok(()) };
+        let done = tokio::select! {
+            Some(done) = handed.next() => done,
+            inherited = witness.newly_inherited(), if ledger.tenure().has_closings() => {
+                for exchange in inherited {
+                    left += usize::from(due.insert(Turn { from: Timestamp::EPOCH, exchange, expires: None }));
+                }
+                waiting.set(left as f64);
+                continue;
+            }
+            else => return Ok(()),
+        };
         let (turn, next) = done?;
         if turn.expires.is_none() && next.is_none_or(|next| next.expires.is_some()) {
             left -= 1;

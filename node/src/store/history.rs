@@ -41,7 +41,7 @@ use fairpost_proto::trust::Trust;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::{Column, Database, Durability, Error, Memory, Ops, Order, Sink as _};
+use super::{Column, Database, Durability, Error, IdPage, Memory, Ops, Order, Sink as _};
 pub use import::Append;
 
 const ENTRIES: Column = Column::unfiltered("entries");
@@ -246,6 +246,16 @@ impl History {
         let kept = self.kept(epoch, entry.first() + u64::from(place))?;
         let record = kept.and_then(|kept| kept.into_record(epoch, &entry, place.into(), view.quorum().q()));
         Ok(record.filter(|record| record.leaf.exchange == *exchange))
+    }
+
+    /// Whether a token of this exchange is here.
+    pub fn has(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(!self.locations(exchange)?.is_empty())
+    }
+
+    /// The exchanges that have a token here, from `from` on.
+    pub fn exchange_ids(&self, from: &ExchangeId) -> Result<IdPage, Error> {
+        self.0.database.exchange_ids(INDEX, &[], from)
     }
 
     pub fn entry(&self, epoch: u32, sequence: u64) -> Result<Option<Entry>, Error> {

@@ -43,6 +43,7 @@ mod find;
 mod folder;
 mod generation;
 mod history;
+mod ids;
 mod ledger;
 pub mod metrics;
 mod ops;
@@ -61,6 +62,7 @@ pub use error::Error;
 pub use folder::{Folder, Identity};
 pub use generation::{Home, Ready, Staging};
 pub use history::{Append, Completeness, EpochState, History, KeptLeaf, LoggedEntry};
+pub use ids::IdPage;
 pub use ledger::{Ledger, Record, Records, Step, VerifiedToken};
 pub use ops::Ops;
 #[cfg(test)]

@@ -17,6 +17,7 @@ use fairpost_proto::threshold::Share;
 use fairpost_proto::view::View;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use hashlink::LruCache;
 use parking_lot::Mutex;
@@ -26,7 +27,9 @@ use tracing::{debug, error, info, warn};
 
 use super::bundle::CertificateBundle;
 use super::disk::{Disk, Error, FirstSeen};
-use super::engine::{Added, Engine, Member, Message, Now, PARTED_TIME, Past, Report, Write};
+use super::engine::{
+    Added, Engine, Member, Message, Now, PARTED_TIME, Past, ROUND_TIME, Report, VOTED_TOGETHER, Write,
+};
 use super::handle::Handle;
 use super::inbox::{Inbox, Senders, inbox};
 use super::records::SigningState;
@@ -314,6 +317,7 @@ impl Actor {
                 }
                 () = sleep_until(repair) => {
                     self.shared.engine(|engine| {
+                        engine.drop_those_of_earlier_epochs()?;
                         let lacking = engine.unacknowledged();
                         engine.acknowledge(lacking)
                     })?;
@@ -365,6 +369,7 @@ impl Actor {
 
     /// Votes on the entries from `next` to at most `last`, with one sync; gives the next sequence.
     pub(super) async fn vote(&mut self, next: u64, last: u64) -> Result<u64, Error> {
+        self.consult(next, last).await?;
         let voting = self.shared.voting.lock().await;
         let behind = self.shared.engine(|engine| engine.vote(next, last))?;
         self.sync().await?;
@@ -373,6 +378,21 @@ impl Actor {
         // Also where nothing was certified: that is what has to be bounded.
         self.shared.engine(|engine| engine.forget());
         Ok(behind)
+    }
+
+    /// Asks the epoch before about its exchanges in the entries that are voted on next. Those of which it tells too
+    /// late take a later round.
+    async fn consult(&self, next: u64, last: u64) -> Result<(), Error> {
+        let disk = &self.shared.past.facts;
+        if disk.ledger.tenure().lacks_closings() {
+            let mut leaves = Vec::new();
+            for sequence in (next..=last).take(VOTED_TOGETHER) {
+                leaves.extend(disk.ledger.block(sequence)?.into_iter().flat_map(|block| block.leaves));
+            }
+            let all = join_all(leaves.iter().map(|leaf| disk.consult(&leaf.exchange)));
+            let _ = time::timeout(ROUND_TIME, all).await;
+        }
+        Ok(())
     }
 
     /// Counts votes that came before their entries, and certifies those and `more`.

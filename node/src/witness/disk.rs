@@ -14,13 +14,13 @@ use fairpost_proto::view::View;
 use fairpost_proto::vote::Certificate;
 
 use super::engine::{Closed, Facts};
-use super::records::{Chosen, Held, Receipt, Stated};
+use super::records::{Chosen, Held, Inherited, Receipt, Stated};
 use super::rules::{Log, Refusal, Signed};
 use super::signs::Signs;
 use super::store::{self, Store};
 use super::tally::Counted;
 use super::waiting::Waiting;
-use crate::ledger::{Block, Exchange, Exchanges as _, Standing, created};
+use crate::ledger::{Block, Exchange, Exchanges as _, Ownership, Standing, created};
 use crate::store::Ledger;
 
 /// Why there is no share or certificate.
@@ -71,6 +71,17 @@ pub(super) struct Disk {
 const LOOKED_THROUGH: usize = 10_000;
 
 impl Disk {
+    /// Asks the epoch before about this exchange of the ledger, if that is necessary.
+    pub(super) async fn consult(&self, exchange: &ExchangeId) {
+        let tenure = self.ledger.tenure();
+        // What can't be read gets no vote either.
+        if tenure.lacks_closings()
+            && let Ok(Some(held)) = self.ledger.exchange(exchange)
+        {
+            tenure.consult(&held.nro).await;
+        }
+    }
+
     /// Whether there may be an exchange, in the ledger or in a branch that this server has left, that was created after this time. None is created more than
     /// the skew later than its entry's time.
     pub(super) fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
@@ -103,6 +114,16 @@ impl Facts for Disk {
         let tenure = self.ledger.tenure();
         Ok(!tenure.is_bounded()
             || self.ledger.exchange(exchange)?.is_some_and(|held| tenure.votes_for(&held.nro)))
+    }
+
+    fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        let tenure = self.ledger.tenure();
+        let is_earlier = |held: Exchange| tenure.ownership_of(&held.nro) == Some(Ownership::Earlier);
+        Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
+    }
+
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<Inherited>, Error> {
+        if self.ledger.tenure().has_closings() { Ok(self.store.inherited(exchange)?) } else { Ok(None) }
     }
 
     fn number(&self) -> Result<u64, Error> {

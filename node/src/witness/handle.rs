@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::entry::Demand;
+use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::level::Level;
@@ -22,13 +23,14 @@ use super::blame;
 use super::bundle::{CertificateBundle, OWN};
 use super::disk::Error;
 use super::engine::{Facts as _, Member, Ordered};
-use super::records::{Receipt, SigningState};
+use super::records::{Receipt, SigningState, Undecided};
 use super::refusals::Refused;
 use super::rules::{self, Log};
+use super::store::Index;
 use super::tally::{Received, Tally};
 use crate::keys::{self, Passphrase};
 use crate::ledger::{Block, Exchange, Exchanges as _, Standing};
-use crate::store::{Ledger, VerifiedToken};
+use crate::store::{IdPage, Ledger, VerifiedToken};
 
 #[derive(Debug, thiserror::Error)]
 pub enum NotOpened {
@@ -141,6 +143,10 @@ impl Handle {
 
     /// Signs what the engine has released. It takes long, and nobody else waits for it.
     fn sign(&self, exchange: ExchangeId, verdict: Verdict) -> Result<(Verdict, Share), Error> {
+        // The certificate was read before this, so every closing of this server has it.
+        if self.ledger().tenure().is_frozen() {
+            return Err(rules::Refusal::OtherEpoch.into());
+        }
         let cluster = self.0.past.member.view.cluster();
         let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no share".into()))?;
         if let Some(signed) = self.0.signed.lock().get(&(exchange, verdict)) {
@@ -168,17 +174,28 @@ impl Handle {
         self.0.voting.lock().await
     }
 
-    /// All exchanges that this server has ever voted for, ascending.
-    pub fn all_voted(&self) -> Result<Vec<ExchangeId>, Error> {
-        Ok(self.0.store().all_voted()?)
+    pub fn exchange_ids(&self, index: Index, from: &ExchangeId) -> Result<IdPage, Error> {
+        Ok(self.0.store().exchange_ids(index, from)?)
     }
 
-    pub fn has_voted(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(self.0.store().has_voted(exchange)?)
+    /// The highest round in which this server has voted on an exchange, in this epoch.
+    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<Round>, Error> {
+        Ok(self.0.store().voted_round(exchange)?)
+    }
+
+    pub fn undecided(&self, exchange: &ExchangeId) -> Result<Undecided, Error> {
+        let rounds = self.0.past.facts.rounds(exchange)?;
+        self.0.engine(|engine| engine.undecided(exchange, &rounds))
+    }
+
+    /// Whether this exchange of the ledger is known to be an earlier epoch's for ever.
+    pub(super) fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        self.0.past.facts.is_of_earlier_epoch(exchange)
     }
 
     /// This server's statement for a round of an exchange, by the rules.
     pub async fn statement(&self, exchange: &ExchangeId, round: Round) -> Result<Cose<Statement>, Error> {
+        self.0.past.facts.consult(exchange).await;
         let (answer, stated) = oneshot::channel();
         let ask = Ask { exchange: *exchange, round, answer };
         let busy = || Error::Closed("too many ask for statements, or the node stops".into());
@@ -272,7 +289,7 @@ impl Handle {
         let theirs = certificate.leaf();
         let rounds = self.0.past.facts.rounds(&theirs.exchange)?;
         let Some(ours) = rounds.iter().find(|ours| ours.leaf.round == theirs.round) else { return Ok(()) };
-        if ours.leaf == *theirs {
+        if ours.leaf == *theirs || certificate.epoch() != Some(self.member().view.epoch()) {
             return Ok(());
         }
         let held = self.0.engine(|engine| engine.voted(&ours.into()))?;
@@ -499,6 +516,30 @@ impl Handle {
         let (sequence, place, dropped) = (0, 0, None);
         let shown = |Demand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
         Ok(named.map(|demand| (shown(demand), certificate)))
+    }
+
+    /// The verdict on an exchange whose token is here, with its certificate if that is here too.
+    pub fn verdict_record(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+        let (ledger, mut found) = (self.ledger(), Vec::new());
+        if let Some(own) = ledger.exchange(id)? {
+            found.push((self.certificate(&own)?, own));
+        }
+        found.extend(self.handed_over(id)?.map(|(exchange, certificate)| (Some(certificate), exchange)));
+        found.sort_by_key(|(certificate, _)| certificate.is_none());
+        for (certificate, Exchange { leaf, nro, evidence, dropped, .. }) in found {
+            if let Some(token) = ledger.token(id, leaf.verdict)? {
+                return Ok(Some(VerdictRecord {
+                    epoch: self.member().view.epoch(),
+                    leaf: certificate.as_ref().map_or(leaf, |certificate| *certificate.leaf()),
+                    nro: dropped.is_none().then_some(nro),
+                    evidence,
+                    dropped,
+                    certificate: certificate.as_ref().map(Certificate::to_bytes),
+                    token: token.to_bytes(),
+                }));
+            }
+        }
+        Ok(None)
     }
 
     pub fn all_handed(&self) -> Result<Vec<ExchangeId>, Error> {

@@ -1,5 +1,6 @@
 //! What a member has on disk of its own part, as values: [`super::store`] reads and writes them, `engine` decides by them.
 
+use fairpost_proto::entry::Demand;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::vote::Certificate;
@@ -116,4 +117,31 @@ pub struct Receipt {
 /// have come about by other entries, and a vote says only which of an entry's leaves it is for.
 pub fn name(block: &Block) -> Digest {
     Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
+}
+
+/// What an exchange without a token brings from earlier epochs.
+#[derive(Clone, Debug)]
+pub struct Inherited {
+    /// It can't be decided if it was created until this time.
+    pub since: Timestamp,
+    /// Whether an epoch has kept it by claims.
+    pub is_blocked: bool,
+    /// The highest round in which this very member has voted on it there.
+    pub voted: Option<Round>,
+    /// The certificate of the highest epoch and round.
+    pub certificate: Option<Certificate>,
+}
+
+impl Inherited {
+    pub const fn nothing(since: Timestamp) -> Self {
+        Self { since, is_blocked: false, voted: None, certificate: None }
+    }
+}
+
+/// What a member knows of an exchange that has no token there.
+pub struct Undecided {
+    pub certificate: Option<Certificate>,
+    /// When it first saw a receipt.
+    pub receipt: Option<Timestamp>,
+    pub evidence: Vec<Demand>,
 }

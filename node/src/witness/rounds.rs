@@ -324,7 +324,8 @@ pub fn assemble(
     let shown: Vec<_> = all.iter().copied().filter(is_shown).collect();
     let all = if shown.len() < q { all } else { shown };
     let certified = |statement: &Signed<Statement>| {
-        statement.payload().certificate.as_ref().map_or(0, |held| held.leaf().round.get())
+        let Known { certified, inherited, .. } = Known::of(view, statement.payload());
+        certified.map_or(inherited.is_some().into(), |leaf| leaf.round.get().saturating_add(1))
     };
     let receipt = |statement: &Signed<Statement>| statement.payload().receipt.unwrap_or(Timestamp::MAX);
     let first = |order: &Ranking<'_>| {
@@ -382,12 +383,7 @@ fn openings(
             nros.push((demand.nro.as_slice(), terms.expires));
         }
     }
-    let known = set.iter().map(|statement| {
-        let Statement { certificate, receipt, clock, .. } = statement.payload();
-        let certified = certificate.as_ref().map(|held| *held.leaf());
-        Known { certified, receipt: *receipt, clock: *clock }
-    });
-    let known: Vec<Known> = known.collect();
+    let known: Vec<Known> = set.iter().map(|statement| Known::of(view, statement.payload())).collect();
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match round::choose(&known, expires, view.quorum().f()) {

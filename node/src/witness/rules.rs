@@ -53,10 +53,12 @@ pub enum Refusal {
     NothingYet,
     #[error("the exchange was created in another epoch, whose members decide it")]
     OtherEpoch,
+    #[error("an earlier epoch has voted on the exchange: it takes a later round")]
+    Inherited,
 }
 
 impl Refusal {
-    pub const REASONS: [&str; 16] = [
+    pub const REASONS: [&str; 17] = [
         "already_voted",
         "promised",
         "not_witnessed",
@@ -73,6 +75,7 @@ impl Refusal {
         "elsewhere",
         "nothing_yet",
         "other_epoch",
+        "inherited",
     ];
 
     /// A word for the metric's label, one of [`REASONS`](Self::REASONS).
@@ -94,6 +97,7 @@ impl Refusal {
             Self::Elsewhere { .. } => "elsewhere",
             Self::NothingYet => "nothing_yet",
             Self::OtherEpoch => "other_epoch",
+            Self::Inherited => "inherited",
         }
     }
 }
@@ -190,6 +194,17 @@ pub fn may_vote(signed: &Signed, seen: &Seen, leaf: &Leaf, skew: Span) -> Result
     match seen.receipt {
         Some(seen) if leaf.verdict == Verdict::Expired => Err(Refusal::ReceiptSeen { seen }),
         _ => Ok(()),
+    }
+}
+
+/// Whether this server may vote in the round `asked` on an exchange of an earlier epoch. An inherited certificate
+/// counts through statements, so it takes a later round. And judges convict a member by two votes in one round even if
+/// they are of two epochs: `voted` is the highest round in which it has voted before.
+pub fn may_vote_on_inherited(is_certified: bool, voted: Option<Round>, asked: Round) -> Result<(), Refusal> {
+    if is_certified && asked == Round::FIRST || voted >= Some(asked) {
+        Err(Refusal::Inherited)
+    } else {
+        Ok(())
     }
 }
 

@@ -29,6 +29,7 @@
 
 pub(super) mod blamed;
 mod bundles;
+mod inherited;
 mod left;
 
 use std::sync::Arc;
@@ -51,6 +52,7 @@ use super::tally::{self, Counted, Leaves, Tally};
 use crate::keys::{self, KeySource};
 use crate::ledger::{Block, read_time};
 use crate::store::{self, Column, Database, Durability, Handle, Ops, Order};
+pub use inherited::Index;
 pub use left::Left;
 
 const VOTED: Column = Column::new("voted");
@@ -167,6 +169,7 @@ pub struct Store {
     writer: Handle,
     newest: Arc<Mutex<Newest>>,
     vouched: Arc<left::Vouched>,
+    arrivals: Arc<inherited::Arrivals>,
 }
 
 impl Store {
@@ -198,7 +201,8 @@ impl Store {
         writer: Handle,
         share: &mut dyn KeySource,
     ) -> Result<(Self, SigningState), Error> {
-        let store = Self { database, writer, newest: Arc::default(), vouched: Arc::default() };
+        let (newest, vouched, arrivals) = Default::default();
+        let store = Self { database, writer, newest, vouched, arrivals };
         store.restore_newest()?;
         store.restore_vouched()?;
         if share.held() == keys::Held::Nothing {
@@ -319,18 +323,10 @@ impl Store {
         })
     }
 
-    /// All exchanges that this server has ever voted for, ascending.
-    pub fn all_voted(&self) -> Result<Vec<ExchangeId>, Error> {
-        let voted = self.database.range(VOTED, &[], None, Order::Ascending)?;
-        voted
-            .map(|entry| {
-                entry?.0.get(..32).and_then(ExchangeId::from_slice).ok_or_else(|| damaged("a vote's key"))
-            })
-            .collect()
-    }
-
-    pub fn has_voted(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(self.database.prefix(VOTED, exchange.as_bytes(), Order::Ascending)?.next().transpose()?.is_some())
+    /// The highest round in which this server has voted on an exchange, in this epoch.
+    pub fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<Round>, Error> {
+        let last = self.database.prefix(VOTED, exchange.as_bytes(), Order::Descending)?.next().transpose()?;
+        Ok(last.map(|(key, _)| key.get(32..).and_then(parse_round).unwrap_or(Round::FIRST)))
     }
 
     /// All exchanges of which this server has promised a round.

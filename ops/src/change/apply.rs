@@ -25,6 +25,7 @@ use fairpost_api::v1::{
     BeginEpochRequest, CancelChangeRequest, EndEpochRequest, EndEpochResponse, GetNodeStatusRequest,
     NodeStatus, PrepareEpochRequest, ReshareRequest, ShareState,
 };
+use fairpost_node::epochs::ending;
 use fairpost_node::epochs::known::Begun;
 use fairpost_node::epochs::words::{self, Word};
 use fairpost_node::keys::public_file;
@@ -36,7 +37,7 @@ use fairpost_proto::chain::key_id;
 use fairpost_proto::change::{self, ApprovedChange, Change};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch;
-use fairpost_proto::ids::{Digest, Span, Timestamp};
+use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::level::Level;
 use fairpost_proto::threshold::{self, Share, combine};
 use fairpost_proto::trust::{self, Trust};
@@ -44,7 +45,7 @@ use fairpost_proto::view::{Member, View};
 use futures::future::join_all;
 use tonic::{Code, Request, Status};
 
-use super::guard;
+use super::{cost, guard};
 use crate::cluster;
 use crate::operator::{self, Operator};
 use crate::revocation;
@@ -58,8 +59,6 @@ pub(super) const CONNECT: Duration = Duration::from_secs(3);
 pub(super) const PAUSE: Duration = Duration::from_millis(300);
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);
-/// How much later than the earliest possible the next epoch begins: so long the servers' words may take.
-const MARGIN: Span = Span::from_seconds(20);
 
 /// Why there is no next epoch, or none yet.
 #[derive(Debug, thiserror::Error)]
@@ -305,8 +304,9 @@ pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>,
     change.check_now(plan.trust, level, operator::now())?;
     let (view, next) = (plan.trust.view(), change.next());
     let old = connect(if change.loss().is_some() { &[] } else { view.members() }, view.epoch(), operator)?;
-    let (mut lines, mut there) = (Vec::new(), 0);
+    let (mut lines, mut answers, mut there) = (Vec::new(), Vec::new(), 0);
     for (server, said) in old.iter().zip(statuses(&old).await) {
+        answers.extend(said.as_ref().ok().cloned());
         let signs = said.as_ref().is_ok_and(|status| status.share() == ShareState::Working);
         there += usize::from(signs);
         let state = match said {
@@ -319,6 +319,7 @@ pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>,
     let needed = if change.loss().is_some() { 0 } else { view.quorum().q() };
     let mut ready = there >= needed;
     lines.push(format!("{there} of them are there, and {needed} have to sign the next view"));
+    lines.extend(cost::describe(view, change, &answers));
     if let Some(reason) = Box::pin(guard::objection(plan, operator)).await {
         lines.push(reason);
         ready = false;
@@ -492,8 +493,15 @@ async fn end(plan: &Plan<'_>, servers: &[Server], request: EndEpochRequest) -> R
     if let Some(begun) = words::agreed(plan.trust, &said.words)? {
         return Ok(begun);
     }
-    // Somebody has signed long ago, and alone: the others have decided more since, and are enough without it.
-    if said.refuse.len() >= needed {
+    // Somebody has signed long ago, and the others have decided more since.
+    if plan.change.change().next().draft().parameters.feature_level >= Level::FOURTH.get() {
+        let from = ending::next_start(operator::now(), plan.trust.view().parameters().skew);
+        said = ask(plan.trust.view(), &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
+        if let Some(begun) = words::agreed(plan.trust, &said.words)? {
+            return Ok(begun);
+        }
+    } else if said.refuse.len() >= needed {
+        // Below level 4 it signs no other start, so they have to be enough without it.
         let shares = NewShares::parse(&request.new_shares)?;
         let anew = propose(plan, servers, &shares).await?;
         said = ask(plan.trust.view(), &said.refuse, anew).await;
@@ -611,10 +619,7 @@ async fn propose(plan: &Plan<'_>, servers: &[Server], shares: &NewShares) -> Res
         return Err(Error::Waiting(problems.join("; ")));
     }
     let log = there.into_iter().max_by_key(|status| status.evidence_log_size).unwrap_or_default();
-    let skew = plan.trust.view().parameters().skew;
-    let from = operator::now().plus(skew).plus(skew).plus(MARGIN);
-    // What is created in a second belongs to one epoch.
-    let from = Timestamp::from_seconds(from.seconds()).unwrap_or(from);
+    let from = ending::next_start(operator::now(), plan.trust.view().parameters().skew);
     Ok(EndEpochRequest {
         change: plan.change.to_bytes(),
         new_shares: shares.to_bytes(),

@@ -1,6 +1,7 @@
 //! Changes of a cluster, as operators make, approve and apply them: other servers, other rules, or new shares for the same ones.
 
 mod apply;
+mod cost;
 mod edit;
 mod guard;
 mod summary;

@@ -94,7 +94,7 @@ pub(crate) enum Change {
         /// Where the new trust file goes [default: in the place of the old one].
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
-        /// Only say which servers are there for it, and who is missing. Nothing is changed.
+        /// Only say which servers are there for it, who is missing, and what it will cost. Nothing is changed.
         #[arg(long)]
         dry_run: bool,
         /// Also remove members while too few others hold the history: what only they hold may be lost.

@@ -4,6 +4,7 @@
 //! it.
 
 mod branch;
+mod closing;
 mod contact;
 mod heard;
 mod reign;
@@ -21,11 +22,12 @@ use fairpost_api::tls::{
     ChannelOptions, Credentials, Incoming, IncomingOptions, Pin, Target, channel, client_config,
     server_config,
 };
-use fairpost_api::v1::PartyRequest;
 use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::consensus_server::ConsensusServer;
+use fairpost_api::v1::epochs_server::EpochsServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
 use fairpost_api::v1::peer_server::PeerServer;
+use fairpost_api::v1::{GetClosingResponse, PartyRequest};
 use fairpost_node::api::auth::Gate;
 use fairpost_node::api::raft::RaftTransport;
 use fairpost_node::config::Config;
@@ -45,6 +47,7 @@ use tonic::Status;
 use tonic::transport::{Channel, Server};
 
 pub use branch::{Branch, Page, place};
+use closing::{Closings, FalseCloser};
 pub use contact::{Asked, Face};
 use contact::{Facing, nobody};
 pub use heard::{Heard, Source};
@@ -75,6 +78,7 @@ pub struct Rogue {
     boasted: Arc<AtomicUsize>,
     orders: Arc<Mutex<Option<mpsc::Sender<Order>>>>,
     facing: watch::Sender<Facing>,
+    closings: watch::Sender<Option<Closings>>,
     parties: Arc<watch::Sender<usize>>,
     heard: Heard,
     /// The term in which it leads until somebody asks for it.
@@ -139,7 +143,9 @@ impl Rogue {
         let listener = TcpListener::bind(config.listen).await?;
         let tls = Arc::new(server_config(&credentials)?.into());
         let incoming = Incoming::new(listener, tls, IncomingOptions::default());
+        let closings = watch::Sender::new(None);
         let server = Server::builder()
+            .add_service(EpochsServer::new(FalseCloser(closings.subscribe())))
             .add_service(PeerServer::new(liar.clone()))
             .add_service(ExchangeServer::new(liar.clone()))
             .add_service(ConsensusServer::new(liar));
@@ -160,6 +166,7 @@ impl Rogue {
             boasted,
             orders,
             facing,
+            closings,
             parties,
             heard,
             usurped: Mutex::default(),
@@ -233,6 +240,11 @@ impl Rogue {
         F: Future<Output = Result<Face, Status>> + Send + 'static,
     {
         self.facing.send_replace(Arc::new(move |asked, request| Box::pin(facing(asked, request))));
+    }
+
+    /// From now on gives the next epoch these closings, and a list of exchanges that never ends.
+    pub fn close_with(&self, closings: impl Fn(ExchangeId) -> GetClosingResponse + Send + Sync + 'static) {
+        self.closings.send_replace(Some(Arc::new(closings)));
     }
 
     /// From now on is there for no party.

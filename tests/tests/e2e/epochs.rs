@@ -1,5 +1,6 @@
 //! From one epoch of a cluster to the next, by real processes.
 
+mod closings;
 mod hand_over;
 mod interrupted;
 mod retire;
@@ -165,7 +166,7 @@ async fn a_cancelled_change_is_never_applied() {
     let change = file.display().to_string();
     approved_refresh(&cluster).await;
     let there = ctl(0, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
-    assert!(there.contains("it can be applied"), "{there}");
+    assert!(there.contains("it can be applied") && there.contains("however many are stored"), "{there}");
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
     waits_for("cancelled", &dir, &change).await;
 
@@ -347,10 +348,18 @@ async fn a_silent_newcomer_is_named_and_replaced() {
 
 /// Leads a change as far as its new shares.
 fn new_shares(cluster: &Cluster, change: &ApprovedChange) -> impl Future<Output = NewShares> + use<> {
+    new_shares_logged(cluster, change, cluster.path().join("cluster.resharing"))
+}
+
+/// The same with the log of the resharing in this file.
+fn new_shares_logged(
+    cluster: &Cluster,
+    change: &ApprovedChange,
+    log: PathBuf,
+) -> impl Future<Output = NewShares> + use<> {
     let key = cluster.path().join("operator/operator.key");
     let (key, operator) = (operator::read_key(&key).unwrap(), Operator::open(&key).unwrap());
-    let (trust, change, log) =
-        (cluster.trust.clone(), change.clone(), cluster.path().join("cluster.resharing"));
+    let (trust, change) = (cluster.trust.clone(), change.clone());
     Box::pin(async move {
         let timeout = Duration::from_secs(150);
         let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force: false };

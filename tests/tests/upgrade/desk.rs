@@ -113,6 +113,15 @@ impl Desk {
         self.ok(release, &format!("verify --cluster {trust} --mail @{name}.eml @{name}.proof")).await;
     }
 
+    /// The epoch whose proof the cluster gives now.
+    pub(crate) async fn epoch_of(&self, release: &Release, name: &str) -> u64 {
+        self.prove(release, name).await;
+        let line =
+            format!("verify -o json --cluster {} --mail @{name}.eml @{name}.proof", self.trust.display());
+        let said: serde_json::Value = serde_json::from_slice(&self.ok(release, &line).await).unwrap();
+        said["epoch"].as_u64().unwrap()
+    }
+
     /// A whole exchange; gives the mail's name.
     pub(crate) async fn exchange(&self, release: &Release) -> String {
         let name = self.seal(release).await;

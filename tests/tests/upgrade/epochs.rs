@@ -21,6 +21,7 @@ async fn two_epochs_upgrade_and_downgrade_under_load() {
     let mut site =
         Box::pin(Site::begin(old.clone(), Settings { skew_millis: 10_000, ..Settings::default() })).await;
     let (new, waiting) = (site.new.clone(), site.desk.seal(&old).await);
+    let released = site.desk.exchange(&old).await;
     let load = site.load();
 
     let change = site.cluster.path().join("cluster.change").display().to_string();
@@ -48,8 +49,11 @@ async fn two_epochs_upgrade_and_downgrade_under_load() {
     for node in 0..4 {
         site.cluster.retired(node).await.unwrap();
     }
+    let decided = site.desk.exchange(&old).await;
+    // The first border is by claims, and the next two by closings.
+    site.cluster.change(&["key", "refresh"]).await.unwrap();
     begun(&site.cluster.change(&["key", "refresh"]).await.unwrap()).await;
-    assert_eq!(site.cluster.trust.view().parameters().feature_level, 3);
+    assert_eq!(site.cluster.trust.view().parameters().feature_level, 4);
     for node in 0..4 {
         site.cluster.retired(node).await.unwrap();
     }
@@ -61,5 +65,9 @@ async fn two_epochs_upgrade_and_downgrade_under_load() {
         tokio::net::TcpStream::connect(&member.address).await.expect("addresses of old trust files answer");
     }
     site.desk.open(&old, &waiting).await;
+    site.desk.prove(&old, &waiting).await;
+    for (name, epoch) in [(released, 0), (decided, 1), (waiting, 3)] {
+        assert_eq!(site.desk.epoch_of(&new, &name).await, epoch, "no mail is decided again");
+    }
     Box::pin(site.holds(&new)).await;
 }

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | belongs to the newest epoch that runs here | that engine |
 //! | has its verdict in this member's history | the history |
+//! | is left to that engine by the [closings](crate::epochs::closing) of the epoch before | that engine |
 //! | belongs to an earlier epoch that still runs here | that engine |
 //! | is of any other epoch | another member (`forward`) |
 //!
@@ -22,10 +23,11 @@ use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, SharePar
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::level::Level;
 use fairpost_proto::request::Method;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::forward::{Direction, Forwarding};
@@ -36,7 +38,7 @@ use crate::api::error::{self, Answer};
 use crate::contact;
 use crate::history;
 use crate::host::clock;
-use crate::ledger::Owner;
+use crate::ledger::{Owner, Ownership};
 
 /// How long a forwarded watch may last: longer than any server keeps one open.
 const WATCHED: Duration = Duration::from_secs(300);
@@ -73,40 +75,73 @@ macro_rules! routed {
 impl ExchangeRouter {
     async fn route(&self, method: Method, request: &Request<PartyRequest>) -> Result<Route, Status> {
         let (newest, nro) = (self.engines.newest().ok_or_else(not_begun)?, &request.get_ref().nro);
-        match newest.contact.ledger.tenure().owner_of(nro) {
-            Owner::This => return Ok(Route::Engine(newest)),
-            Owner::Next => {
-                return Forwarding::new(&self.history, request, &newest, Direction::Later)
-                    .map(Route::Forward);
-            }
-            Owner::Before => {}
-        }
+        let owner = newest.contact.ledger.tenure().owner_of(nro);
         // What is no NRO is for the engine to refuse.
-        let Ok(parsed) = Signed::<Nro>::parse(nro) else { return Ok(Route::Engine(newest)) };
+        let parsed = (owner != Owner::This).then(|| Signed::<Nro>::parse(nro).ok()).flatten();
+        let Some(parsed) = parsed else { return Ok(Route::Engine(newest)) };
         let (exchange, created) = (parsed.payload().terms.exchange(), parsed.payload().terms.created);
-        // Another member may be able to read what this one can't.
-        let stored = self.history.find(&exchange).ok().flatten();
-        let is_decided = stored.is_some();
-        let is_enough =
-            |it: &VerdictRecord| method != Method::Proof || it.certificate.is_some() || it.dropped.is_some();
-        if let Some(record) = stored.filter(is_enough) {
-            return self.admit(method, request, record).await;
-        }
-        let mut oldest = Arc::clone(&newest);
-        while let Some(engine) = oldest.epoch().checked_sub(1).and_then(|before| self.engines.get(before)) {
-            match engine.contact.ledger.tenure().owner_of(nro) {
-                Owner::This => return Ok(Route::Engine(engine)),
+        let (mut oldest, mut is_decided, mut is_consulted) = (newest, false, false);
+        loop {
+            // Another member may be able to read what this one can't.
+            let stored = self.history.find(&exchange).ok().flatten();
+            is_decided |= stored.is_some();
+            let is_enough = |it: &VerdictRecord| {
+                method != Method::Proof || it.certificate.is_some() || it.dropped.is_some()
+            };
+            if let Some(record) = stored.filter(is_enough) {
+                return self.admit(method, request, record).await;
+            }
+            match oldest.contact.ledger.tenure().owner_of(nro) {
+                Owner::This => return Ok(Route::Engine(oldest)),
+                Owner::Next if owner == Owner::Next => {
+                    return Forwarding::new(&self.history, request, &oldest, Direction::Later)
+                        .map(Route::Forward);
+                }
                 Owner::Next => {
                     return Err(error::unavailable(
                         "this exchange is being handed to the next epoch: ask again",
                     ));
                 }
-                Owner::Before => oldest = engine,
+                Owner::Before => {}
             }
+            if !is_consulted && Box::pin(self.consult(&oldest, method, request)).await {
+                is_consulted = true;
+                continue;
+            }
+            let Some(before) = oldest.epoch().checked_sub(1).and_then(|it| self.engines.get(it)) else {
+                break;
+            };
+            (oldest, is_consulted) = (before, false);
         }
         let forwarding = Forwarding::new(&self.history, request, &oldest, Direction::Earlier)?;
         let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
+    }
+
+    /// Has this engine ask the epoch before about the exchange, if it has to. Returns whether it did.
+    async fn consult(&self, engine: &Serving, method: Method, request: &Request<PartyRequest>) -> bool {
+        let tenure = engine.contact.ledger.tenure();
+        let has_begun = engine.member.hand_over.begins().is_some_and(|begins| begins < clock::now());
+        if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(Ownership::Unknown) {
+            return false;
+        }
+        let PartyRequest { request: signed, nro, evidence } = request.get_ref().clone();
+        let (contact, client) = (engine.contact.clone(), Client::of(request));
+        // Strangers must not make this server call the others.
+        let checked = self.admission.check(&client, &request.get_ref().request, move || {
+            let evidence = Some(evidence).filter(|evidence| !evidence.is_empty());
+            let admitted = contact.admit(method, &signed, &nro, evidence.as_deref())?;
+            let receipt =
+                (method == Method::Redeem).then(|| contact.demand(&admitted, Verdict::Released, evidence));
+            Ok((admitted, receipt.and_then(Result::ok)))
+        });
+        let Ok((admitted, receipt)) = checked.await else { return false };
+        if let Some(receipt) = receipt {
+            // The deadline may pass before the old members answer.
+            let _ = engine.contact.check_time(&admitted, &receipt).await;
+        }
+        let _ = timeout(patience(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
+        true
     }
 
     /// Whether this member has all that earlier epochs decided, and nobody can decide the exchange any more.

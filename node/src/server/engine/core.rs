@@ -17,10 +17,12 @@ use crate::consensus::{self, Electorate, purge, sequencer};
 use crate::contact::Contact;
 use crate::contact::leader_probes::{self, Trials};
 use crate::contact::progress::Timers;
+use crate::epochs::closing::Inheritance;
 use crate::epochs::known::{Begun, Files};
+use crate::epochs::member;
 use crate::host::clock;
 use crate::keys::{Held, KeySource};
-use crate::ledger::{End, Stage};
+use crate::ledger::Stage;
 use crate::machine::{self, LedgerMachine};
 use crate::members::{MemberClients, Members};
 use crate::recovery::fork::heads::Heads;
@@ -46,6 +48,7 @@ pub(super) struct Core {
     /// How this epoch has begun, and the next one, as far as they have.
     pub(super) begun: Option<Begun>,
     pub(super) next: Option<Begun>,
+    pub(super) inheritance: Option<Arc<Inheritance>>,
     pub(super) has_share: bool,
 }
 
@@ -68,6 +71,7 @@ pub(super) async fn start(
     let (begun, next) = restore_tenure(setting)?;
     let Stores { log, witness: witness_store, signing, era } =
         Box::pin(recover(setting, share.as_mut())).await?;
+    let inheritance = open_inheritance(setting, begun.as_ref(), &witness_store)?;
     let (blaming, blame) = blame::Service::open(
         blame::Options { trust: Arc::clone(trust), clock: clock::now },
         witness_store.clone(),
@@ -134,7 +138,7 @@ pub(super) async fn start(
         begins: signals.begins_era.clone(),
     });
     tasks.spawn(healing.clone().run(tasks.halted()));
-    Ok(Core { contact, log, copies, heads, healing, begun, next, has_share })
+    Ok(Core { contact, log, copies, heads, healing, begun, next, inheritance, has_share })
 }
 
 /// Tells the ledger which exchanges are this epoch's. Returns how this epoch and the next have begun.
@@ -142,11 +146,9 @@ fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<Begun>, Option<Begun>
     let (files, trust, tenure) =
         (Files::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
     let (own, next) = (files.own()?, files.next()?);
-    if let Some(successor) = files.successor(trust)? {
-        tenure.end(End { with: successor.from, is_agreed: false });
-    }
-    if let Some(next) = &next {
-        tenure.end(End { with: next.from, is_agreed: true });
+    member::end_epoch(tenure, files.successor(trust)?.as_ref(), next.as_ref());
+    if files.is_frozen() {
+        tenure.reach(Stage::Frozen);
     }
     if let Some(claims) = files.claims()? {
         tenure.reach(Stage::Closed(Arc::new(claims)));
@@ -162,6 +164,21 @@ fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<Begun>, Option<Begun>
         }
     }
     Ok((own, next))
+}
+
+/// Has the ledger go by the closings of the epoch before, if that hands over so.
+fn open_inheritance(
+    Setting { host, trust, disks, .. }: &Setting<'_>,
+    begun: Option<&Begun>,
+    store: &witness::store::Store,
+) -> Result<Option<Arc<Inheritance>>, Error> {
+    let Some(begun) = begun.filter(|begun| begun.has_closings()) else { return Ok(None) };
+    let member = (chain::key_id(&host.succession.identity.verifying_key()), &host.credentials);
+    let inheritance = Inheritance::open((trust, begun.from), member, store.clone(), host.history.clone())?;
+    if let Some(inheritance) = &inheritance {
+        disks.ledger.tenure().inherit_by(Arc::<Inheritance>::downgrade(inheritance));
+    }
+    Ok(inheritance)
 }
 
 async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Stores, Error> {

@@ -301,6 +301,8 @@ fn lack(inner: &Inner, witness: &witness::Handle, exchange: &ExchangeId) -> Resu
     let has_token = inner.ledger.token(exchange, last.verdict)?.is_some();
     Ok(if !has_token && inner.pending.has(exchange, last.verdict) {
         Lack::Check
+    } else if !has_token && witness.is_of_earlier_epoch(exchange)? {
+        Lack::Nothing
     } else if !has_token {
         Lack::Token
     } else if witness.can_show(&last)? {

@@ -13,7 +13,7 @@ use fairpost_proto::view::View;
 use fairpost_proto::vote::Certificate;
 
 use crate::ledger::{Block, Exchange, Standing};
-use crate::witness::records::{Chosen, Held, Receipt, Stated};
+use crate::witness::records::{Chosen, Held, Inherited, Receipt, Stated};
 use crate::witness::rules::{Log, Refusal, Signed};
 use crate::witness::tally::Counted;
 
@@ -90,6 +90,13 @@ pub(crate) trait Facts {
     fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Self::Error> {
         let _ = exchange;
         Ok(true)
+    }
+    /// Whether this exchange, which is in the ledger, is known to be an earlier epoch's for ever.
+    fn is_of_earlier_epoch(&self, _exchange: &ExchangeId) -> Result<bool, Self::Error> {
+        Ok(false)
+    }
+    fn inherited(&self, _exchange: &ExchangeId) -> Result<Option<Inherited>, Self::Error> {
+        Ok(None)
     }
     /// Whether the token for the verdict that stands is here.
     fn has_token(&self, exchange: &ExchangeId) -> Result<bool, Self::Error>;

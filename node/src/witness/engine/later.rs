@@ -16,7 +16,7 @@ use super::{Closed, Engine, Facts, Message, Ordered, Report, Write};
 use crate::ledger::{Block, Exchange, Standing, round};
 use crate::messages::signer::NotSigned;
 use crate::witness::metrics;
-use crate::witness::records::Stated;
+use crate::witness::records::{Stated, Undecided};
 use crate::witness::refusals::Asked;
 use crate::witness::rules::{self, Contested, Outlook, Refusal};
 use crate::witness::tally::{Problem, Tally};
@@ -35,6 +35,18 @@ impl<F: Facts> Engine<F> {
         for leaf in tally.pending().copied().collect::<Vec<Leaf>>() {
             let last = self.past.facts.standing(&leaf.exchange)?;
             if last.is_some_and(|last| last.round > leaf.round) {
+                self.supersede(sequence, &leaf);
+            }
+        }
+        Ok(())
+    }
+
+    /// Nothing is to come of leaves whose exchanges turn out to be an earlier epoch's.
+    pub(crate) fn drop_those_of_earlier_epochs(&mut self) -> Result<(), F::Error> {
+        let pending =
+            self.tallies.iter().flat_map(|(sequence, tally)| tally.pending().map(|it| (*sequence, *it)));
+        for (sequence, leaf) in pending.take(LOOKED_AT).collect::<Vec<_>>() {
+            if self.past.facts.is_of_earlier_epoch(&leaf.exchange)? {
                 self.supersede(sequence, &leaf);
             }
         }
@@ -264,7 +276,9 @@ impl<F: Facts> Engine<F> {
         // Of a ledger that came about anew: it comes again.
         let Some(last) = self.past.facts.standing(exchange)? else { return Ok(true) };
         let promised = self.past.facts.signed(exchange, Round::FIRST)?.promised;
-        Ok(promised.is_some_and(|promised| promised > last.round) && !self.past.facts.has_token(exchange)?)
+        Ok(promised.is_some_and(|promised| promised > last.round)
+            && !self.past.facts.has_token(exchange)?
+            && !self.past.facts.is_of_earlier_epoch(exchange)?)
     }
 
     /// Where the exchange's last round was ordered.
@@ -368,9 +382,7 @@ impl<F: Facts> Engine<F> {
     /// How the exchange stands here, and what there is to state of it.
     fn look_at(&mut self, id: &ExchangeId) -> Result<(Contested, Stated), F::Error> {
         let (clock, rounds) = (self.now.clock, self.past.facts.rounds(id)?);
-        let certificate = self.past.highest_certificate(id, &rounds, self.may_sign())?;
-        let evidence = self.past.evidence(id)?;
-        let receipt = self.first_receipt(id, &rounds, &evidence)?;
+        let Undecided { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
         let (mut waited, mut token) = (Duration::ZERO, false);
         if let Some(last) = rounds.last() {
             self.take_up(last.sequence)?;
@@ -390,6 +402,12 @@ impl<F: Facts> Engine<F> {
         let last = rounds.last().map(|last| last.leaf.round);
         let contested = Contested { last, waited: span(waited), token, outlook };
         Ok((contested, Stated { number: 0, certificate, receipt, clock }))
+    }
+
+    pub(crate) fn undecided(&self, id: &ExchangeId, rounds: &[Exchange]) -> Result<Undecided, F::Error> {
+        let certificate = self.past.highest_certificate(id, rounds, self.may_sign())?;
+        let evidence = self.past.evidence(id)?;
+        Ok(Undecided { certificate, receipt: self.first_receipt(id, rounds, &evidence)?, evidence })
     }
 
     /// When this member first saw a receipt: what it kept of that; else when it first saw an entry that has one. One that is

@@ -44,7 +44,7 @@ pub(crate) use facts::{Closed, Facts};
 pub(crate) use later::ROUND_TIME;
 pub(crate) use output::{Message, Report, Write};
 pub(crate) use past::{Member, Past};
-pub(crate) use votes::Added;
+pub(crate) use votes::{Added, BATCH as VOTED_TOGETHER};
 
 /// A contested exchange behind where it was ordered: the sequence of its entry, and how many before it are contested there. So the newest is
 /// the greatest.

@@ -136,7 +136,9 @@ impl<F: Facts> Past<F> {
         {
             return Ok(Some(handed));
         }
-        let Some(Held { round, sequence, entry, place }) = held else { return Ok(None) };
+        let Some(Held { round, sequence, entry, place }) = held else {
+            return Ok(self.facts.inherited(id)?.and_then(|inherited| inherited.certificate));
+        };
         let found = rounds.iter().find(|exchange| {
             (exchange.leaf.round, exchange.sequence, exchange.place) == (round, sequence, place)
         });

@@ -22,7 +22,7 @@ use crate::witness::tally::{Counted, Leaves, Problem, Received, Tally};
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
 const KEPT: usize = 256;
 /// How many entries are voted on with one sync, and asked about at a time.
-const BATCH: usize = 64;
+pub(crate) const BATCH: usize = 64;
 /// How many entries there may be behind the last that a quorum has vouched for, before votes are asked for that nothing else lacks. The log
 /// is kept from there on, and each may have some megabytes.
 const UNVOUCHED: u64 = 16;
@@ -142,7 +142,10 @@ impl<F: Facts> Engine<F> {
             let signed = self.past.facts.signed(&leaf.exchange, leaf.round)?;
             let receipt = self.past.facts.receipt(&leaf.exchange)?.map(|receipt| receipt.seen);
             let (seen, skew) = (Seen { entry, receipt }, self.past.member.view.parameters().skew);
-            match rules::may_vote(&signed, &seen, leaf, skew) {
+            let inherited = self.past.facts.inherited(&leaf.exchange)?.map_or(Ok(()), |inherited| {
+                rules::may_vote_on_inherited(inherited.certificate.is_some(), inherited.voted, leaf.round)
+            });
+            match inherited.and_then(|()| rules::may_vote(&signed, &seen, leaf, skew)) {
                 Ok(()) => leaves.insert(place),
                 Err(refusal) => {
                     self.refuse(Asked::Vote, &leaf.exchange, leaf.round, &refusal);

@@ -254,7 +254,7 @@ fn place(opening: &Opening) -> Option<(ExchangeId, Round)> {
 }
 
 /// Two branches may have had different evidence for one round, and certificates that were given there name either.
-fn left_key(exchange: &ExchangeId, round: Round, record: &[u8]) -> Vec<u8> {
+pub(super) fn left_key(exchange: &ExchangeId, round: Round, record: &[u8]) -> Vec<u8> {
     [&round_key(exchange, round)[..], Digest::of(record).as_bytes()].concat()
 }
 

@@ -47,8 +47,14 @@ impl Server {
     }
 
     /// Whether it votes for an exchange that was created then.
-    fn votes_for(&self, created: u8) -> bool {
+    fn votes_for(&self, created: u8, keeps_earliest: bool) -> bool {
         let tenure = Tenure::default();
+        if let Some((signed, heard)) = self.signed.zip(self.heard)
+            && keeps_earliest
+            && signed.view == heard.view
+        {
+            tenure.keep_promised_end(time(signed.from));
+        }
         let ends = |next: Option<Next>, is_agreed| next.map(|next| End { with: time(next.from), is_agreed });
         ends(self.signed, false).into_iter().chain(ends(self.heard, true)).for_each(|end| tenure.end(end));
         tenure.owner(time(created)) == Owner::This
@@ -88,6 +94,10 @@ enum Without {
     Quorum,
     /// A server that was away signs nothing any more.
     Joining,
+    /// From level 4 on: a server signs its view with other starts too, and keeps to the earliest.
+    OneStart,
+    /// The same, but the agreed start takes the place of the earliest.
+    EarliestStart,
 }
 
 const ONE: &str = "one epoch follows";
@@ -105,13 +115,32 @@ impl Machine {
             Without::LookingBack => true,
             _ => !server.has_voted_since(next.from),
         };
+        let is_earlier =
+            server.signed.is_some_and(|signed| signed.view == next.view && next.from < signed.from);
         is_free && (in_time || joins)
+            || self.moves_starts() && is_earlier && in_time && server.heard.is_none()
+    }
+
+    fn moves_starts(&self) -> bool {
+        matches!(self.0, Without::OneStart | Without::EarliestStart)
+    }
+
+    fn has_signed(&self, server: &Server, next: Next) -> bool {
+        let implies =
+            |signed: Next| self.moves_starts() && signed.view == next.view && signed.from < next.from;
+        server.signed.is_some_and(|signed| signed == next || implies(signed))
+    }
+
+    fn has_one_successor(&self, state: &State) -> bool {
+        let agreed = self.agreed(state);
+        agreed.iter().all(|next| agreed[0] == *next || self.moves_starts() && agreed[0].view == next.view)
     }
 
     /// What enough have signed for the next epoch to begin.
     fn agreed(&self, state: &State) -> Vec<Next> {
         let needed = if self.0 == Without::Quorum { QUORUM - 1 } else { QUORUM };
-        let words = |next: &Next| state.servers.iter().filter(|server| server.signed == Some(*next)).count();
+        let words =
+            |next: &Next| state.servers.iter().filter(|server| self.has_signed(server, *next)).count();
         ALL.into_iter().filter(|next| words(next) + LIAR >= needed).collect()
     }
 
@@ -155,7 +184,8 @@ impl Model for Machine {
             }
             let votes = (1..=state.now).filter(|created| {
                 !server.voted[usize::from(*created)]
-                    && (self.0 == Without::Stopping || server.votes_for(*created))
+                    && (self.0 == Without::Stopping
+                        || server.votes_for(*created, self.0 == Without::OneStart))
             });
             steps.extend(votes.map(|created| Step::Vote(place, created)));
         }
@@ -175,7 +205,7 @@ impl Model for Machine {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONE, |machine: &Self, state| machine.agreed(state).len() <= 1),
+            Property::always(ONE, |machine: &Self, state| machine.has_one_successor(state)),
             Property::always(OWNED, |machine: &Self, state| machine.has_one_owner(state)),
             Property::always(ENDS, |machine: &Self, state| machine.can_end(state)),
         ]
@@ -190,11 +220,12 @@ fn broken(without: Without) -> Vec<&'static str> {
 
 #[test]
 fn each_exchange_belongs_to_one_epoch() {
-    assert!(broken(Without::Nothing).is_empty());
+    assert!(broken(Without::Nothing).is_empty() && broken(Without::OneStart).is_empty());
     for (without, breaks) in [
         (Without::LookingBack, OWNED),
         (Without::Stopping, OWNED),
         (Without::OneWord, OWNED),
+        (Without::EarliestStart, OWNED),
         (Without::Quorum, ONE),
         (Without::Joining, ENDS),
     ] {

@@ -13,6 +13,7 @@
 #[allow(dead_code, reason = "the example uses the rest")]
 mod machine;
 
+mod closing;
 mod epochs;
 mod hand_over;
 

@@ -8,7 +8,7 @@ use fairpost::client::{Client, Event};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::peer_client::PeerClient;
-use fairpost_api::v1::{ForwardRequest, GetClaimsRequest};
+use fairpost_api::v1::{ForwardRequest, GetClaimsRequest, ListExchangeIdsRequest};
 use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
@@ -23,11 +23,11 @@ fn settings() -> Settings {
 }
 
 /// A client that asks this server first, and waits as long as a test does.
-fn client(cluster: &Cluster, first: usize) -> Client {
+pub(super) fn client(cluster: &Cluster, first: usize) -> Client {
     Client::new(cluster.trust.clone(), patient(first)).unwrap()
 }
 
-fn share_file(cluster: &Cluster, server: usize) -> String {
+pub(super) fn share_file(cluster: &Cluster, server: usize) -> String {
     fs::read_to_string(cluster.nodes[server].config.with_file_name("share.toml")).unwrap()
 }
 
@@ -89,8 +89,8 @@ async fn race(people: &People, [old, new]: &[Client; 2], sealed: &SealedMail) ->
 }
 
 /// A member of the new epoch has a mail expire there that the old one has released: the leader orders that, and nobody votes for it.
-async fn gets_no_second_verdict(new: &Cluster, released: &SealedMail) {
-    let liar = read_key(&Config::load(&new.nodes[3].config).unwrap().identity).unwrap();
+pub(super) async fn gets_no_second_verdict(new: &Cluster, released: &SealedMail) {
+    let liar = read_key(&Config::load(&new.nodes[0].config).unwrap().identity).unwrap();
     let commands = vec![demand(Verdict::Expired, released, None).to_bytes()];
     let (dir, exchange) = (new.path().display().to_string(), released.exchange().to_string());
     let key = format!("{dir}/operator/operator.key");
@@ -106,7 +106,16 @@ async fn gets_no_second_verdict(new: &Cluster, released: &SealedMail) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_mail_is_decided_on_both_sides() {
-    let mut old = Cluster::start(settings()).await.unwrap();
+    Box::pin(races_at_the_border(None)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn claims_decide_no_mail_on_both_sides() {
+    Box::pin(races_at_the_border(Some(3))).await;
+}
+
+async fn races_at_the_border(level: Option<u16>) {
+    let mut old = Cluster::start(Settings { level, ..settings() }).await.unwrap();
     let (people, first) = (People::new(&old).unwrap(), old.trust.clone());
     let released = eventually("a mail that is accepted in time", async || {
         let sealed = people.seal(&old, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
@@ -157,6 +166,8 @@ async fn no_mail_is_decided_on_both_sides() {
     );
     // How many mails there were is for the next members to know.
     let asked = GetClaimsRequest { epoch: 0, offset: 0 };
-    let refused = EpochsClient::new(old.operator_channel(0).unwrap()).get_claims(asked).await.unwrap_err();
-    assert_eq!(refused.code(), Code::PermissionDenied);
+    let mut operator = EpochsClient::new(old.operator_channel(0).unwrap());
+    assert_eq!(operator.get_claims(asked).await.unwrap_err().code(), Code::PermissionDenied);
+    let listed = operator.list_exchange_ids(ListExchangeIdsRequest::default()).await;
+    assert_eq!(listed.unwrap_err().code(), Code::PermissionDenied);
 }

@@ -8,7 +8,8 @@ use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::epochs_server::{Epochs, EpochsServer};
 use fairpost_api::v1::{
     BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
-    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetNextCardRequest, GetNextCardResponse,
+    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetClosingRequest, GetClosingResponse,
+    GetNextCardRequest, GetNextCardResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
     OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
     ReshareResponse,
 };
@@ -124,6 +125,14 @@ impl Epochs for Rogue {
     }
 
     async fn get_claims(&self, _: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
+        nothing()
+    }
+
+    async fn get_closing(&self, _: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
+        nothing()
+    }
+
+    async fn list_exchange_ids(&self, _: Request<ListExchangeIdsRequest>) -> Answer<ListExchangeIdsResponse> {
         nothing()
     }
 

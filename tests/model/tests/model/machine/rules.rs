@@ -228,6 +228,7 @@ impl Rules {
             let certified = statement.certificate();
             statement.is_there().then(|| Known {
                 certified: certified.map(|(round, verdict)| leaf(round.into(), verdict.into())),
+                inherited: None,
                 receipt: statement.receipt().then(time),
                 clock: time(),
             })

@@ -1,0 +1,364 @@
+//! One exchange of the first epoch through two hand-overs by closings, for a model checker.
+//!
+//! # Specification
+//!
+//! Three epochs, each with three honest servers and a Byzantine one of its own. That one leads, so any server is shown
+//! either verdict at any time, or never. Its votes and shares count wherever they serve, and its statements and closings
+//! say whatever it can make plausible. Servers freeze at any time. The verdicts are Released and Expired.
+//!
+//! Three reductions lose no run. No step depends on a later epoch, so epochs run one after the other. A server that
+//! freezes early is one that does nothing more, so all freeze at the end. And a server gives its share as soon as it may.
+//! Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and what
+//! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
+
+use fairpost_node::epochs::closing::combine::{Summary, combine};
+use fairpost_node::ledger::round::{Choice, Known, choose};
+use fairpost_node::witness::rules::may_vote_on_inherited;
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+use fairpost_proto::leaf::{Leaf, Round};
+use stateright::{Checker as _, HasDiscoveries, Model, Property};
+
+const EPOCHS: u32 = 3;
+const HONEST: usize = 3;
+const FAULTS: usize = 1;
+const QUORUM: usize = 3;
+const VERDICTS: [Verdict; 2] = [Verdict::Released, Verdict::Expired];
+/// The honest servers that make a quorum together with the Byzantine one.
+const PAIRS: [[usize; 2]; 3] = [[0, 1], [0, 2], [1, 2]];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Certificate {
+    epoch: u32,
+    is_later_round: bool,
+    verdict: Verdict,
+}
+
+/// What a server knows: its closing, its statement, or what it has inherited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Knowledge {
+    certificate: Option<Certificate>,
+    has_receipt: bool,
+    is_blocked: bool,
+}
+
+/// An honest server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Server {
+    knows: Knowledge,
+    first_vote: Option<Verdict>,
+    statement: Option<Knowledge>,
+    /// By verdict.
+    has_shared: [bool; 2],
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct State {
+    epoch: u32,
+    /// Sorted: which is which matters to no rule.
+    servers: [Server; HONEST],
+    later_round: Option<Verdict>,
+    /// The certificates of earlier epochs, which a Byzantine server may show.
+    earlier: Vec<Certificate>,
+    /// By verdict: whether anybody can have the token.
+    tokens: [bool; 2],
+    /// Whether all honest servers of the first epoch saw a receipt in time.
+    is_receipt_seen: bool,
+}
+
+/// A rule that is left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Without {
+    Nothing,
+    /// A server tells its closing first, and gives shares afterwards.
+    Freezing,
+    /// A server erases its share, and its closing has no certificate.
+    Certificates,
+    /// Fewer closings than a quorum's count.
+    Quorum,
+    /// What the lists don't name is free, although they leave out the common log.
+    Scanning,
+    /// A server closes without what it has inherited.
+    PassingOn,
+    /// Certificates are ranked by their rounds alone.
+    EpochOrder,
+    /// A server with an inherited certificate votes in round 1.
+    Abstaining,
+    /// Statements leave inherited certificates out.
+    Stating,
+    /// One statement's word for an inherited certificate counts, and the keys of past members are lost.
+    Agreement,
+    /// Closings tell nothing of receipts.
+    Receipts,
+    /// One closing blocks an exchange.
+    Corroboration,
+    /// The closings of all are awaited.
+    Impatience,
+}
+
+const ONCE: &str = "no exchange has two tokens";
+const RECEIPT: &str = "a receipt that all honest servers saw in time counts";
+const ENDS: &str = "the honest servers alone reach a verdict, and that of any token";
+
+struct Machine(Without);
+
+fn time() -> Timestamp {
+    Timestamp::from_seconds(1_800_000_000).unwrap()
+}
+
+fn round(is_later: bool) -> Round {
+    Round::new(1 + u32::from(is_later)).unwrap()
+}
+
+fn index(verdict: Verdict) -> usize {
+    usize::from(verdict == Verdict::Expired)
+}
+
+impl State {
+    /// The certificates of this epoch, with the Byzantine server's vote.
+    fn certificates(&self) -> impl Iterator<Item = Certificate> {
+        let votes = |verdict| self.servers.iter().filter(|server| server.first_vote == Some(verdict)).count();
+        let first = VERDICTS.into_iter().filter(move |verdict| votes(*verdict) + FAULTS >= QUORUM);
+        let all =
+            first.map(|verdict| (false, verdict)).chain(self.later_round.map(|verdict| (true, verdict)));
+        all.map(|(is_later_round, verdict)| Certificate { epoch: self.epoch, is_later_round, verdict })
+    }
+
+    fn with(&self, place: usize, server: Server) -> Self {
+        let mut next = self.clone();
+        next.servers[place] = server;
+        next.servers.sort_unstable();
+        for verdict in 0..2 {
+            let shares = next.servers.iter().filter(|server| server.has_shared[verdict]).count();
+            next.tokens[verdict] |= shares + FAULTS >= QUORUM;
+        }
+        next
+    }
+}
+
+/// All that a Byzantine server may say with these certificates.
+fn false_words(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge> {
+    let certificates = certificates.map(Some).chain([None]);
+    let flags = [(false, false), (true, false), (false, true)];
+    let words = certificates.flat_map(|certificate| {
+        flags.map(|(has_receipt, is_blocked)| Knowledge { certificate, has_receipt, is_blocked })
+    });
+    words.collect()
+}
+
+impl Machine {
+    fn inherit(&self, closings: &[Knowledge]) -> Knowledge {
+        let summary = |closing: &Knowledge| Summary {
+            certified: closing.certificate.map(|it| {
+                (if self.0 == Without::EpochOrder { 0 } else { it.epoch }, round(it.is_later_round))
+            }),
+            receipt: (closing.has_receipt && self.0 != Without::Receipts).then(time),
+            is_blocked: closing.is_blocked,
+            since: Timestamp::EPOCH,
+        };
+        let combined = combine(&closings.iter().map(summary).collect::<Vec<_>>(), FAULTS);
+        Knowledge {
+            certificate: combined.highest.and_then(|place| closings[place].certificate),
+            has_receipt: combined.receipt.is_some(),
+            is_blocked: combined.is_blocked
+                || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.is_blocked),
+        }
+    }
+
+    /// What a server may inherit, by the closings that reach it first.
+    fn inheritances(&self, honest: [Knowledge; HONEST], shown: &[Certificate]) -> Vec<Knowledge> {
+        let mut all = vec![self.inherit(&honest)];
+        for word in false_words(shown.iter().copied()) {
+            all.extend(PAIRS.map(|[one, other]| match self.0 {
+                Without::Quorum => self.inherit(&[honest[one], word]),
+                _ => self.inherit(&[honest[one], honest[other], word]),
+            }));
+        }
+        all.extend((self.0 == Without::Scanning).then(Knowledge::default));
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
+    fn closings(&self, state: &State) -> [Knowledge; HONEST] {
+        let is_told = |certificate: &Certificate| match self.0 {
+            Without::Certificates => false,
+            Without::Freezing => certificate.epoch < state.epoch,
+            Without::PassingOn => certificate.epoch == state.epoch,
+            _ => true,
+        };
+        state
+            .servers
+            .map(|Server { knows, .. }| Knowledge { certificate: knows.certificate.filter(is_told), ..knows })
+    }
+
+    /// What the statements of a quorum decide in this epoch.
+    fn decide(&self, epoch: u32, statements: &[Knowledge]) -> Verdict {
+        let leaf = |it: Certificate| Leaf {
+            exchange: ExchangeId::new([0; 32]),
+            round: round(it.is_later_round),
+            verdict: it.verdict,
+            time: time(),
+            nro: Digest::new([0; 32]),
+            evidence: None,
+        };
+        let known = |statement: &Knowledge| {
+            let own = statement.certificate.filter(|it| it.epoch == epoch || self.0 == Without::Agreement);
+            let inherited = statement.certificate.filter(|_| own.is_none() && self.0 != Without::Stating);
+            let receipt = statement.has_receipt.then(time);
+            Known { certified: own.map(leaf), inherited: inherited.map(leaf), receipt, clock: time() }
+        };
+        match choose(&statements.iter().map(known).collect::<Vec<_>>(), Timestamp::MAX, FAULTS) {
+            Choice::Certified(leaf) => leaf.verdict,
+            Choice::Released(_) => Verdict::Released,
+            Choice::Unreleased(_) => Verdict::Expired,
+        }
+    }
+
+    /// What one step may make of a server.
+    fn steps(&self, state: &State, server: Server) -> Vec<Server> {
+        let (knows, mut steps) = (server.knows, Vec::new());
+        let is_inherited = knows.certificate.is_some_and(|it| it.epoch < state.epoch);
+        let abstains =
+            self.0 != Without::Abstaining && may_vote_on_inherited(is_inherited, None, Round::FIRST).is_err();
+        if !knows.is_blocked && server.statement.is_none() && state.later_round.is_none() {
+            steps.push(Server { statement: Some(knows), ..server });
+        }
+        if !knows.is_blocked && server.statement.is_none() && server.first_vote.is_none() && !abstains {
+            let verdicts = VERDICTS.into_iter().filter(|it| *it == Verdict::Released || !knows.has_receipt);
+            steps.extend(verdicts.map(|verdict| Server { first_vote: Some(verdict), ..server }));
+        }
+        for certificate in state.certificates().filter(|it| Some(*it) > knows.certificate) {
+            let mut after = Server { knows: Knowledge { certificate: Some(certificate), ..knows }, ..server };
+            after.has_shared[index(certificate.verdict)] |=
+                certificate.is_later_round || server.statement.is_none();
+            steps.push(after);
+        }
+        steps
+    }
+
+    fn later_rounds(&self, state: &State) -> Vec<Verdict> {
+        let forged = VERDICTS.map(|verdict| Certificate { epoch: 0, is_later_round: true, verdict });
+        let words = false_words(state.certificates().chain(forged.into_iter().filter(|_| state.epoch > 0)));
+        let mut verdicts = Vec::new();
+        for [one, other] in PAIRS {
+            if let Some((one, other)) = state.servers[one].statement.zip(state.servers[other].statement) {
+                verdicts.extend(words.iter().map(|word| self.decide(state.epoch, &[one, other, *word])));
+            }
+        }
+        verdicts.sort_unstable();
+        verdicts.dedup();
+        verdicts
+    }
+
+    /// How the next epoch may begin.
+    fn hand_overs(&self, state: &State) -> Vec<State> {
+        let earlier: Vec<_> = state.earlier.iter().copied().chain(state.certificates()).collect();
+        let inheritances = self.inheritances(self.closings(state), &earlier);
+        // Nobody is shown them after the last hand-over.
+        let earlier = if state.epoch + 2 < EPOCHS { earlier } else { Vec::new() };
+        let State { tokens, is_receipt_seen, .. } = *state;
+        let next = State { epoch: state.epoch + 1, earlier, tokens, is_receipt_seen, ..State::default() };
+        let mut all = Vec::new();
+        for (first, one) in inheritances.iter().enumerate() {
+            for (second, other) in inheritances.iter().enumerate().skip(first) {
+                all.extend(inheritances[second..].iter().map(|third| State {
+                    servers: [one, other, third].map(|knows| Server { knows: *knows, ..Server::default() }),
+                    ..next.clone()
+                }));
+            }
+        }
+        all
+    }
+
+    /// The verdicts of fair runs in which the Byzantine server is silent from now on: in this epoch, and after a
+    /// hand-over. None if there is none.
+    fn fair_verdicts(&self, state: &State) -> [Option<Verdict>; 2] {
+        let decide = |epoch, known: [Knowledge; HONEST]| {
+            known.iter().all(|knows| !knows.is_blocked).then(|| self.decide(epoch, &known))
+        };
+        let inherited = (self.0 != Without::Impatience).then(|| self.inherit(&self.closings(state)));
+        [
+            decide(state.epoch, state.servers.map(|server| server.knows)),
+            inherited.and_then(|knows| decide(state.epoch + 1, [knows; HONEST])),
+        ]
+    }
+}
+
+impl Model for Machine {
+    type State = State;
+    /// The state that it leads to.
+    type Action = State;
+
+    fn init_states(&self) -> Vec<State> {
+        let seen_by = |count: usize| {
+            let servers = std::array::from_fn(|place| Server {
+                knows: Knowledge { has_receipt: place + count >= HONEST, ..Knowledge::default() },
+                ..Server::default()
+            });
+            State { servers, is_receipt_seen: count == HONEST, ..State::default() }
+        };
+        (0..=HONEST).map(seen_by).collect()
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<State>) {
+        for (place, server) in state.servers.iter().enumerate() {
+            actions.extend(self.steps(state, *server).into_iter().map(|after| state.with(place, after)));
+        }
+        if state.later_round.is_none() {
+            let opened = self.later_rounds(state).into_iter();
+            actions.extend(opened.map(|verdict| State { later_round: Some(verdict), ..state.clone() }));
+        }
+        if state.epoch + 1 < EPOCHS {
+            actions.extend(self.hand_overs(state));
+        }
+    }
+
+    fn next_state(&self, _: &State, next: State) -> Option<State> {
+        Some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(ONCE, |_, state: &State| state.tokens != [true; 2]),
+            Property::always(RECEIPT, |_, state: &State| {
+                !(state.is_receipt_seen && state.tokens[index(Verdict::Expired)])
+            }),
+            Property::always(ENDS, |machine: &Self, state| {
+                machine
+                    .fair_verdicts(state)
+                    .iter()
+                    .all(|it| it.is_some_and(|verdict| !state.tokens[1 - index(verdict)]))
+            }),
+        ]
+    }
+}
+
+#[test]
+fn closings_give_each_exchange_one_verdict() {
+    let whole = Machine(Without::Nothing).checker().spawn_dfs().join();
+    whole.assert_properties();
+    println!("{} states", whole.unique_state_count());
+}
+
+#[test]
+fn each_rule_of_closings_is_needed() {
+    for (without, breaks) in [
+        (Without::Freezing, ONCE),
+        (Without::Certificates, ENDS),
+        (Without::Quorum, ONCE),
+        (Without::Scanning, ONCE),
+        (Without::PassingOn, ONCE),
+        (Without::EpochOrder, ONCE),
+        (Without::Abstaining, ONCE),
+        (Without::Stating, ONCE),
+        (Without::Agreement, ONCE),
+        (Without::Receipts, RECEIPT),
+        (Without::Corroboration, ENDS),
+        (Without::Impatience, ENDS),
+    ] {
+        let until = HasDiscoveries::AnyOf([breaks].into());
+        let checker = Machine(without).checker().finish_when(until).spawn_dfs().join();
+        println!("{without:?}: {} states", checker.unique_state_count());
+        assert!(checker.discovery(breaks).is_some(), "{without:?}");
+    }
+}

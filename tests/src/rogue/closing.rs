@@ -1,0 +1,75 @@
+//! What a Byzantine member tells the next epoch of its own.
+
+use std::sync::Arc;
+
+use fairpost_api::v1::epochs_server::Epochs;
+use fairpost_api::v1::{
+    BeginEpochRequest, BeginEpochResponse, CancelChangeRequest, CancelChangeResponse, EndEpochRequest,
+    EndEpochResponse, GetClaimsRequest, GetClaimsResponse, GetClosingRequest, GetClosingResponse,
+    GetNextCardRequest, GetNextCardResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
+    OpenOldShareRequest, OpenOldShareResponse, PrepareEpochRequest, PrepareEpochResponse, ReshareRequest,
+    ReshareResponse,
+};
+use fairpost_proto::ids::ExchangeId;
+use tokio::sync::watch;
+use tonic::{Request, Response, Status};
+
+/// Its closing of an exchange.
+pub(super) type Closings = Arc<dyn Fn(ExchangeId) -> GetClosingResponse + Send + Sync>;
+
+/// Withholds everything until it is given closings. Then its list of exchanges never ends.
+pub(super) struct FalseCloser(pub(super) watch::Receiver<Option<Closings>>);
+
+type Answer<T> = Result<Response<T>, Status>;
+
+fn withheld<T>() -> Answer<T> {
+    Err(Status::unavailable("it withholds that"))
+}
+
+#[tonic::async_trait]
+impl Epochs for FalseCloser {
+    async fn get_closing(&self, request: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
+        let asked = self.0.borrow().clone().zip(ExchangeId::from_slice(&request.get_ref().exchange));
+        asked.map_or_else(withheld, |(closings, exchange)| Ok(Response::new(closings(exchange))))
+    }
+
+    async fn list_exchange_ids(&self, _: Request<ListExchangeIdsRequest>) -> Answer<ListExchangeIdsResponse> {
+        if self.0.borrow().is_none() {
+            return withheld();
+        }
+        let exchanges = rand::random::<[u8; 32]>().to_vec();
+        Ok(Response::new(ListExchangeIdsResponse { exchanges, cursor: vec![1], since_millis: 0 }))
+    }
+
+    async fn get_next_card(&self, _: Request<GetNextCardRequest>) -> Answer<GetNextCardResponse> {
+        withheld()
+    }
+
+    async fn prepare_epoch(&self, _: Request<PrepareEpochRequest>) -> Answer<PrepareEpochResponse> {
+        withheld()
+    }
+
+    async fn cancel_change(&self, _: Request<CancelChangeRequest>) -> Answer<CancelChangeResponse> {
+        withheld()
+    }
+
+    async fn open_old_share(&self, _: Request<OpenOldShareRequest>) -> Answer<OpenOldShareResponse> {
+        withheld()
+    }
+
+    async fn reshare(&self, _: Request<ReshareRequest>) -> Answer<ReshareResponse> {
+        withheld()
+    }
+
+    async fn end_epoch(&self, _: Request<EndEpochRequest>) -> Answer<EndEpochResponse> {
+        withheld()
+    }
+
+    async fn begin_epoch(&self, _: Request<BeginEpochRequest>) -> Answer<BeginEpochResponse> {
+        withheld()
+    }
+
+    async fn get_claims(&self, _: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
+        withheld()
+    }
+}

@@ -1,0 +1,259 @@
+//! The hand-over by closings, under a Byzantine leader, crashes and silence.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::audit_client::AuditClient;
+use fairpost_api::v1::{ExchangeStage, GetClosingResponse, GetExchangeRequest};
+use fairpost_ops::change;
+use fairpost_proto::evidence::{Answer, Nrr};
+use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
+use fairpost_proto::request::Method;
+use fairpost_tests::stage::{Place, Stage};
+use fairpost_tests::{
+    Cluster, People, Settings, beginning, begun, call, envelope, eventually, mail, open, prove, request,
+};
+
+use super::hand_over::{client, gets_no_second_verdict, share_file};
+use super::{HOUR, approved_refresh, ends_by, fine, launched, new_shares, new_shares_logged};
+use crate::leader::told;
+use crate::loss::ctl;
+
+const NAMES: [&str; 4] = ["n1", "n2", "n3", "n4"];
+/// With [`BRIEF`] a receipt is always so near its deadline that a server notes when it saw it.
+const SKEW_MILLIS: u64 = 8000;
+const BRIEF: Span = Span::from_seconds(16);
+
+async fn until(time: Timestamp) {
+    tokio::time::sleep(Duration::from_millis(time.millis().saturating_sub(fairpost::now().millis()))).await;
+}
+
+/// Shows the recipient's receipt to this server, until that has noted it. Nobody orders it.
+async fn show_receipt(cluster: &Cluster, people: &People, sealed: &SealedMail, node: usize) {
+    let receipt = people.recipient.sign(Nrr(Answer::to(sealed.nro()))).unwrap();
+    let is_noted = async || {
+        let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
+        let message = envelope(&people.recipient, asked, sealed.nro().bytes(), Some(receipt.bytes())).ok()?;
+        let channel = cluster.channel(node).ok()?;
+        let _ =
+            tokio::time::timeout(Duration::from_millis(200), call(&channel, Method::Redeem, message)).await;
+        let asked = GetExchangeRequest { exchange: sealed.exchange().as_bytes().to_vec(), addresses: false };
+        let details =
+            AuditClient::new(cluster.operator_channel(node).ok()?).get_exchange(asked).await.ok()?;
+        (details.get_ref().stage() == ExchangeStage::Seen).then_some(())
+    };
+    eventually("a receipt that is noted", is_noted).await.unwrap();
+}
+
+/// The rogue leads the old epoch to its end, and is silent in the new one. One honest old server is away at the border.
+async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) {
+    let cluster = Cluster::make(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).unwrap();
+    let resharing = async |cluster: &Cluster| {
+        let mut next = cluster.successor(&NAMES).await.unwrap();
+        (0..4).for_each(|server| next.launch(server).unwrap());
+        let change = change::read(&next.path().join("cluster.change")).unwrap();
+        new_shares_logged(cluster, &change, next.path().join("cluster.resharing")).await;
+        next
+    };
+    let (mut stage, mut new) = Box::pin(Stage::take_after(cluster, Place::Leader, resharing)).await.unwrap();
+    let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
+    let ([one, other, away], rogue) = (stage.honest[..].try_into().unwrap(), stage.rogue.id() as usize);
+    new.kill(rogue).unwrap();
+    let applied = stage.cluster.apply(&mut new).await.unwrap();
+    assert_eq!(applied.code, Some(0), "{applied:?}");
+
+    // All honest servers see one receipt in time, which the rogue never orders.
+    let mut censored = stage.people.seal(&stage.cluster, Protocol::Cmp2, BRIEF).unwrap();
+    show_receipt(&stage.cluster, &stage.people, &censored, away).await;
+    stage.cluster.kill(away).unwrap();
+    // It shows another to two of them, and keeps the token to itself; and a third to one of them.
+    let (mut secret, mut lonely, mut branch) =
+        (stage.seal().unwrap(), stage.seal().unwrap(), stage.branch.clone());
+    let mut add = |sealed: &SealedMail| {
+        let receipt = stage.receipt(sealed).unwrap();
+        branch.add(&stage.rogue.identity, reign.leader(), fairpost::now(), &[receipt]).unwrap()
+    };
+    let pages = [add(&secret), add(&lonely)];
+    for (node, page) in [(one, &pages[0]), (other, &pages[0]), (one, &pages[1])] {
+        reign.show(node, page).await.unwrap();
+        stage.decided(&[node], page.block.sequence).await.unwrap();
+    }
+    stage.lend(&pages[0], &[one, other]).await.unwrap();
+    let token = async || {
+        let tokens = stage.rogue.tokens(&stage.cluster, &[one, other], secret.exchange()).await.ok()?;
+        (!tokens.is_empty()).then_some(tokens)
+    };
+    assert_eq!(eventually("the rogue's token", token).await.unwrap(), BTreeSet::from([Verdict::Released]));
+    for node in [one, other] {
+        show_receipt(&stage.cluster, &stage.people, &censored, node).await;
+    }
+
+    until(beginning(&applied)).await;
+    let (people, sender) = (&stage.people, &stage.people.sender);
+    match false_closing.clone() {
+        Some(closing) => stage.rogue.close_with(move |_| closing.clone()),
+        None => stage.cluster.launch(away).unwrap(),
+    }
+    let client = client(&new, other);
+    assert_eq!(client.withdraw(sender, &secret).await.unwrap().verdict, Verdict::Released);
+    assert_eq!(client.status(sender, &censored).await.unwrap().unwrap().verdict, Verdict::Released);
+    let verdict = client.withdraw(sender, &lonely).await.unwrap().verdict;
+    assert_eq!(client.redeem(&people.recipient, &lonely).await.unwrap().verdict, verdict);
+    for sealed in [&mut secret, &mut censored, &mut lonely] {
+        assert_eq!(prove(&client, people, sealed).await.unwrap().epoch, 1);
+    }
+    assert_eq!(prove(&client, people, &mut stage.before).await.unwrap().epoch, 0);
+
+    // Judges would convict a member that voted in round 1 of both epochs.
+    let refusals = new.ctl("refusals -o json").await.unwrap();
+    let refusals = String::from_utf8_lossy(&refusals.out);
+    assert!(
+        refusals.contains(&lonely.exchange().to_string()) && refusals.contains("inherited"),
+        "{refusals}"
+    );
+
+    if false_closing.is_some() {
+        stage.cluster.launch(away).unwrap();
+    }
+    new.handed_over(&[&stage.liar()]).await.unwrap();
+    for node in [one, other, away] {
+        assert!(!share_file(&stage.cluster, node).contains("share = "), "{}", NAMES[node]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withheld_closing_loses_no_verdict() {
+    told(async || Box::pin(byzantine_leader_hands_over(None)).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_false_closing_changes_no_verdict() {
+    let closing = GetClosingResponse {
+        record: b"no record".to_vec(),
+        certificate: b"no certificate".to_vec(),
+        evidence: vec![b"no command".to_vec()],
+        receipt_millis: Some(1),
+        voted_round: u32::MAX,
+        is_blocked: true,
+        since_millis: u64::MAX,
+    };
+    told(async || Box::pin(byzantine_leader_hands_over(Some(closing.clone()))).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadline_during_a_partition_is_kept() {
+    let mut old = Cluster::start(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).await.unwrap();
+    let people = People::new(&old).unwrap();
+    let mut decided = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
+    client(&old, 0).withdraw(&people.sender, &decided).await.unwrap();
+    let (new, from) = launched(&old, &NAMES).await;
+    until(Timestamp::from_millis(from.millis() - 5000).unwrap()).await;
+    let mut urgent = people.seal(&old, Protocol::Cmp2, BRIEF).unwrap();
+    (0..4).for_each(|server| old.signal(server, "STOP").unwrap());
+    until(from.plus(Span::from_seconds(1))).await;
+
+    // The new members reach no old one. They decide new mails, and note receipts of old ones.
+    for node in 0..4 {
+        show_receipt(&new, &people, &urgent, node).await;
+    }
+    let (client, mut fresh) = (client(&new, 0), people.seal(&new, Protocol::Cmp2, HOUR).unwrap());
+    assert_eq!(open(&client, &people, &mut fresh).await.unwrap(), mail());
+    until(urgent.nro().payload().terms.expires.plus(Span::from_seconds(1))).await;
+    let heal = async { (0..4).for_each(|server| old.signal(server, "CONT").unwrap()) };
+    let (redeemed, ()) = tokio::join!(client.redeem(&people.recipient, &decided), heal);
+    assert_eq!(redeemed.unwrap().verdict, Verdict::Withdrawn);
+    assert_eq!(prove(&client, &people, &mut decided).await.unwrap().epoch, 0);
+    assert_eq!(prove(&client, &people, &mut urgent).await.unwrap().verdict, Verdict::Released);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hand_over_survives_kills_at_each_step() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let (people, client) = (People::new(&cluster).unwrap(), client(&cluster, 0));
+    let mut mails: Vec<_> = (0..6).map(|_| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap()).collect();
+    let mut decided = mails.pop().unwrap();
+    client.withdraw(&people.sender, &decided).await.unwrap();
+    cluster.change(&["key", "refresh"]).await.unwrap();
+    let steps = ["epoch-next", "epoch-frozen", "epoch-settled", "epoch-copied", "epoch-archived"];
+    for (step, sealed) in steps.into_iter().zip(&mut mails) {
+        // All die when the first has come so far, with a mail in flight.
+        let is_reached = async || (0..4).any(|node| cluster.data(node).join(step).exists()).then_some(());
+        eventually(step, is_reached).await.unwrap();
+        let crash = async {
+            tokio::task::yield_now().await;
+            (0..4).for_each(|node| cluster.kill(node).unwrap());
+            (0..4).for_each(|node| cluster.launch(node).unwrap());
+        };
+        assert_eq!(tokio::join!(open(&client, &people, sealed), crash).0.unwrap(), mail(), "{step}");
+    }
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
+    for sealed in &mut mails {
+        assert_eq!(prove(&client, &people, sealed).await.unwrap().verdict, Verdict::Released);
+    }
+    assert_eq!(open(&client, &people, &mut decided).await.ok(), None);
+    fine(&cluster.path().display().to_string()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_signature_hangs_no_change() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let (people, client) = (People::new(&cluster).unwrap(), client(&cluster, 1));
+    let approved = approved_refresh(&cluster).await;
+    let shares = new_shares(&cluster, &approved).await;
+
+    // n1 signs alone. The others decide a mail that was sealed after its start, and then n4 is lost.
+    (1..4).for_each(|node| cluster.kill(node).unwrap());
+    let from = fairpost::now().plus(Span::from_seconds(9));
+    ends_by(&cluster, &approved, &shares, from).await;
+    cluster.kill(0).unwrap();
+    (1..4).for_each(|node| cluster.launch(node).unwrap());
+    until(from.plus(Span::from_seconds(1))).await;
+    let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
+    let (mut between, mut waiting) = (seal(&cluster), seal(&cluster));
+    assert_eq!(open(&client, &people, &mut between).await.unwrap(), mail());
+    cluster.kill(3).unwrap();
+    cluster.launch(0).unwrap();
+
+    let has_begun = async || (client.latest_trust().await.view().epoch() == 1).then_some(());
+    eventually("the next epoch", has_begun).await.unwrap();
+    assert_eq!(open(&client, &people, &mut waiting).await.unwrap(), mail());
+    assert_eq!(prove(&client, &people, &mut waiting).await.unwrap().epoch, 1);
+    assert_eq!(prove(&client, &people, &mut between).await.unwrap().epoch, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closings_keep_what_claims_have_kept() {
+    let settings = Settings { skew_millis: 1000, level: Some(3), ..Settings::default() };
+    let mut cluster = Cluster::start(settings).await.unwrap();
+    let (people, first) = (People::new(&cluster).unwrap(), client(&cluster, 0));
+    let dir = cluster.path().display().to_string();
+    let released = eventually("a mail that is accepted in time", async || {
+        let sealed = people.seal(&cluster, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
+        first.redeem(&people.recipient, &sealed).await.ok().map(|_| sealed)
+    });
+    let (mut released, mut waiting) =
+        (released.await.unwrap(), people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
+    begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+    cluster.handed_over(&[]).await.unwrap();
+    assert!(cluster.data(0).join("epochs/1/data/claims-before-1").exists());
+
+    // The second change comes before anything is known of the first, and a newcomer joins by it.
+    ctl(0, &["upgrade", "finish", "--dir", &dir]).await;
+    let card = cluster.recruit("n5").await.unwrap().display().to_string();
+    cluster.change(&["key", "refresh"]).await.unwrap();
+    begun(&cluster.change(&["member", "add", &card]).await.unwrap()).await;
+    let newcomer = client(&cluster, 4);
+    assert_eq!(open(&newcomer, &people, &mut waiting).await.unwrap(), mail());
+    for node in 0..5 {
+        cluster.retired(node).await.unwrap();
+    }
+    assert_eq!(prove(&newcomer, &people, &mut waiting).await.unwrap().epoch, 3);
+    gets_no_second_verdict(&cluster, &released).await;
+    let proved = prove(&newcomer, &people, &mut released).await.unwrap();
+    assert_eq!((proved.epoch, proved.verdict), (0, Verdict::Released));
+    // Nothing is awaited of the leaf that nobody votes for.
+    fine(&dir).await;
+}
