@@ -22,6 +22,7 @@ use zeroize::Zeroizing;
 use super::auth::Gate;
 use super::engines::{Engines, Pending, Serving};
 use super::error::{self, Answer};
+use crate::epochs::ending::Caller;
 use crate::epochs::hand_over::HandOver;
 use crate::epochs::joining::{self, Joining};
 use crate::epochs::known::Begun;
@@ -176,11 +177,11 @@ impl Epochs for EpochService {
                 .ok_or_else(|| not_now(&"the epoch that this change ends does not run here")),
             Err(_) => self.engines.of(&request),
         }?;
-        engine.gate.operator(&request)?;
+        let caller = engine.gate.operator(&request)?.map_or(Caller::Operator, |_| Caller::Member);
         let (member, request) = (&engine.member, request.into_inner());
         let ends = Arc::clone(member);
         let given = off(move || {
-            ends.ending.end(&request, clock::now()).map_err(|error| match error {
+            ends.ending.end(&request, caller, clock::now()).map_err(|error| match error {
                 ending::Error::Malformed { field, problem } => malformed(field, &problem),
                 ending::Error::Witness(error) => error::unavailable(error.to_string()),
                 error => not_now(&error),

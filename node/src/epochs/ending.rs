@@ -39,6 +39,8 @@ pub enum Error {
     Nothing,
     #[error(transparent)]
     Change(#[from] change::Error),
+    #[error("no operator has asked for this next view")]
+    Unrequested,
     #[error("an operator has cancelled this change")]
     Cancelled,
     #[error(transparent)]
@@ -67,6 +69,13 @@ pub fn next_start(now: Timestamp, skew: Span) -> Timestamp {
 
 fn earliest(now: Timestamp, skew: Span) -> Timestamp {
     now.plus(skew).plus(skew).plus(LEAD)
+}
+
+/// Who asks a server to end its epoch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Caller {
+    Operator,
+    Member,
 }
 
 /// What is to come after this epoch.
@@ -123,12 +132,12 @@ impl Ending {
     /// # Errors
     ///
     /// If the change was not agreed to, comes at a wrong time, or the disk fails. Then nothing was signed.
-    pub fn end(&self, request: &EndEpochRequest, now: Timestamp) -> Result<Given, Error> {
+    pub fn end(&self, request: &EndEpochRequest, caller: Caller, now: Timestamp) -> Result<Given, Error> {
         let _writing = self.writing.lock();
         let (successor, is_new) = match self.files.successor(&self.trust)? {
             Some(signed) => (self.move_start(signed, request, now)?, false),
             None if request.change.is_empty() => return Err(Error::Nothing),
-            None => (self.choose(request, now)?, true),
+            None => (self.choose(request, caller, now)?, true),
         };
         let share = match self.files.signature()? {
             Some(share) => share,
@@ -191,7 +200,7 @@ impl Ending {
         Ok(false)
     }
 
-    fn choose(&self, request: &EndEpochRequest, now: Timestamp) -> Result<Successor, Error> {
+    fn choose(&self, request: &EndEpochRequest, caller: Caller, now: Timestamp) -> Result<Successor, Error> {
         let asked = Asked::read(request)?;
         let change = asked.change.agreed(&self.trust)?;
         if self.files.is_cancelled(change.digest())? {
@@ -201,6 +210,10 @@ impl Ending {
         asked.shares.check(change, &self.trust)?;
         let (log_size, log_root) = asked.log;
         let view = change.view(&self.trust, asked.shares.commitment().clone(), log_size, log_root)?;
+        // A change leaves parts of the view open, and members that sign different views never make a quorum.
+        if caller == Caller::Member && view.level() >= Level::FOURTH && !self.is_requested(&view, request) {
+            return Err(Error::Unrequested);
+        }
         let successor = Successor { view, from: asked.from };
         self.stop_voting(asked.from, now)?;
         let written = self.files.put_asked(request).and_then(|()| self.files.put_successor(&successor));
@@ -213,6 +226,14 @@ impl Ending {
         }
         warn!(epoch = successor.view.epoch(), from = %asked.from, "this server signs the next view: what is created later is decided by its members");
         Ok(successor)
+    }
+
+    /// Whether the request shows that an operator wants this view.
+    fn is_requested(&self, view: &View, request: &EndEpochRequest) -> bool {
+        let operators = &self.trust.view().constitution().operators;
+        Signed::<EpochStart>::parse(&request.operator_start).is_ok_and(|start| {
+            start.payload().view == view.digest() && operators.iter().any(|key| start.verify(key).is_ok())
+        })
     }
 
     /// From now on this server votes for nothing that is created later than `from`. It has not done so before either, or there is an error.

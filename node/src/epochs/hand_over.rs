@@ -151,6 +151,11 @@ impl HandOver {
         self.own.ledger.tenure().has_taken_over() || self.has_given_up_before()
     }
 
+    /// Whether this epoch has inherited everything by closings, and the history that goes with them is whole.
+    pub fn has_complete_closings(&self) -> bool {
+        self.own.inheritance.as_ref().is_some_and(|inheritance| inheritance.complete_since().is_some())
+    }
+
     /// Whether this epoch will never be allowed to decide this exchange of an earlier one.
     pub fn can_never_take_over(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
         let (trust, tenure) = (&self.own.trust, self.own.ledger.tenure());

@@ -25,7 +25,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tracing::{debug, info};
 
-use super::ending::{self, Ending, Given};
+use super::ending::{self, Caller, Ending, Given};
 use super::hand_over::HandOver;
 use super::known::{self, Begun};
 use super::successor::{self, Successor};
@@ -153,12 +153,13 @@ impl Member {
         let own = Arc::clone(self);
         let own = spawn_blocking(move || {
             let (now, skew) = (clock::now(), own.ending.trust.view().parameters().skew);
-            let given = own.ending.end(&EndEpochRequest::default(), now)?;
+            let given = own.ending.end(&EndEpochRequest::default(), Caller::Member, now)?;
             if !may_move || ending::is_in_time(given.start.payload().from, now, skew) {
                 return Ok(given);
             }
             own.ending.end(
                 &EndEpochRequest { from_millis: ending::next_start(now, skew).millis(), ..given.asked },
+                Caller::Member,
                 now,
             )
         });

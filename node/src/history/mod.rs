@@ -233,9 +233,7 @@ impl Handle {
 
     /// Whether this epoch runs here, and has inherited everything by closings.
     pub fn has_complete_closings(&self, epoch: u32) -> bool {
-        self.engine(epoch).is_some_and(|local| {
-            local.ledger.tenure().has_closings() && local.ledger.tenure().has_taken_over()
-        })
+        self.engine(epoch).is_some_and(|local| local.hand_over.has_complete_closings())
     }
 
     /// Whoever reads the store reports its errors here.

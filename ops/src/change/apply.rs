@@ -202,7 +202,7 @@ pub async fn apply(
     let Begun { trust, starts, from } = if let Some(request) = known {
         tell("the servers of this epoch have begun to sign the next view");
         prepare(plan, &old, &new).await;
-        Box::pin(end(plan, &old, request)).await?
+        Box::pin(end(plan, &old, request, key)).await?
     } else {
         Box::pin(guard::wait(plan, operator, &mut tell)).await?;
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
@@ -211,8 +211,8 @@ pub async fn apply(
             Begun::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
         } else {
             tell("the servers of this epoch sign the next view");
-            let request = Box::pin(propose(plan, &old, &shares)).await?;
-            Box::pin(end(plan, &old, request)).await?
+            let request = Box::pin(propose(plan, &old, &shares, key)).await?;
+            Box::pin(end(plan, &old, request, key)).await?
         }
     };
     tell(&format!("epoch {} begins at {from}", trust.view().epoch()));
@@ -486,7 +486,12 @@ async fn signed(plan: &Plan<'_>, servers: &[Server]) -> Result<Option<EndEpochRe
 }
 
 /// Has the epoch end: gives the next one, as a quorum says.
-async fn end(plan: &Plan<'_>, servers: &[Server], request: EndEpochRequest) -> Result<Begun, Error> {
+async fn end(
+    plan: &Plan<'_>,
+    servers: &[Server],
+    request: EndEpochRequest,
+    key: &SigningKey,
+) -> Result<Begun, Error> {
     let needed = plan.trust.view().quorum().q();
     let all: Vec<(u16, &Server)> = (0..).zip(servers).collect();
     let mut said = ask(plan.trust.view(), &all, request.clone()).await;
@@ -503,7 +508,7 @@ async fn end(plan: &Plan<'_>, servers: &[Server], request: EndEpochRequest) -> R
     } else if said.refuse.len() >= needed {
         // Below level 4 it signs no other start, so they have to be enough without it.
         let shares = NewShares::parse(&request.new_shares)?;
-        let anew = propose(plan, servers, &shares).await?;
+        let anew = propose(plan, servers, &shares, key).await?;
         said = ask(plan.trust.view(), &said.refuse, anew).await;
         if let Some(begun) = words::agreed(plan.trust, &said.words)? {
             return Ok(begun);
@@ -604,7 +609,12 @@ async fn found(plan: &Plan<'_>, servers: &[Server], shares: &NewShares) -> Resul
 /// # Errors
 ///
 /// If fewer are there than have to sign: those that did would wait for the others, and decide nothing that is sealed later.
-async fn propose(plan: &Plan<'_>, servers: &[Server], shares: &NewShares) -> Result<EndEpochRequest, Error> {
+async fn propose(
+    plan: &Plan<'_>,
+    servers: &[Server],
+    shares: &NewShares,
+    key: &SigningKey,
+) -> Result<EndEpochRequest, Error> {
     let (mut there, mut problems) = (Vec::new(), Vec::new());
     for (server, said) in servers.iter().zip(statuses(servers).await) {
         match said {
@@ -620,12 +630,32 @@ async fn propose(plan: &Plan<'_>, servers: &[Server], shares: &NewShares) -> Res
     }
     let log = there.into_iter().max_by_key(|status| status.evidence_log_size).unwrap_or_default();
     let from = ending::next_start(operator::now(), plan.trust.view().parameters().skew);
+    let root = Digest::from_slice(&log.evidence_log_root);
+    let root = root.ok_or_else(|| Error::Waiting("a server names no root of its evidence log".into()))?;
+    Ok(end_request((plan.trust, plan.change), shares, (log.evidence_log_size, root), from, key)?)
+}
+
+/// This operator's request for the next view after a log of this size and root, and for its start.
+///
+/// # Errors
+///
+/// If the change makes no view with these shares.
+pub fn end_request(
+    (trust, change): (&Trust, &ApprovedChange),
+    shares: &NewShares,
+    (log_size, log_root): (u64, Digest),
+    from: Timestamp,
+    key: &SigningKey,
+) -> Result<EndEpochRequest, change::Error> {
+    let view = change.change().view(trust, shares.commitment().clone(), log_size, log_root)?;
+    let start = Signed::sign(epoch::EpochStart::new(&view, from), key_id(&key.verifying_key()), key);
     Ok(EndEpochRequest {
-        change: plan.change.to_bytes(),
+        change: change.to_bytes(),
         new_shares: shares.to_bytes(),
-        log_size: log.evidence_log_size,
-        log_root: log.evidence_log_root,
+        log_size,
+        log_root: log_root.as_bytes().to_vec(),
         from_millis: from.millis(),
+        operator_start: start.bytes().to_vec(),
     })
 }
 

@@ -17,7 +17,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::trust::Trust;
 
-pub use self::apply::{Applied, Error as ApplyError, Plan, apply, cancel, check, make_shares};
+pub use self::apply::{Applied, Error as ApplyError, Plan, apply, cancel, check, end_request, make_shares};
 pub use self::edit::{Edit, Numbers, edit};
 pub use self::summary::Summary;
 use crate::node::read_card;

@@ -11,8 +11,10 @@ use tokio::process::Command;
 
 use super::{CLIENTS, TURNS, filled, foreground_rate, launch, median};
 
+/// A server begins to look for missing tokens only seconds after its start.
+const LOAD_SECONDS: u64 = 12;
 /// Longer than a run of the load, whose exchanges must not expire.
-const LIFETIME_SECONDS: u64 = 40;
+const LIFETIME_SECONDS: u64 = 60;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Work {
@@ -67,7 +69,7 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
 async fn rate_beside(cluster: &mut Cluster, work: Work) -> anyhow::Result<Option<f64>> {
     launch(cluster).await?;
     let rate = tokio::select! {
-        rate = foreground_rate(cluster) => rate?,
+        rate = foreground_rate(cluster, LOAD_SECONDS) => rate?,
         failed = save_backups(cluster), if work == Work::Backup => return failed.map(Some),
     };
     let metrics = try_join_all((0..4).map(|member| cluster.metrics(member))).await?.concat();

@@ -140,10 +140,10 @@ async fn catch_up(cluster: &mut Cluster) -> anyhow::Result<Run> {
 async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     // The first turn warms connections and caches up: right after a change they are cold.
     let load = async |cluster: &Cluster| {
-        foreground_rate(cluster).await?;
+        foreground_rate(cluster, LOAD_SECONDS).await?;
         let mut rates = Vec::new();
         for _ in 0..TURNS {
-            rates.push(foreground_rate(cluster).await?);
+            rates.push(foreground_rate(cluster, LOAD_SECONDS).await?);
         }
         anyhow::Ok(median(rates))
     };

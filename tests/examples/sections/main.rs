@@ -1,9 +1,10 @@
 //! Measures one section of `docs/performance.md` for `tools/bench`, and prints it:
-//! `sections background|changes EXCHANGES` or `sections history SMALL LARGE`.
+//! `sections background|maintenance EXCHANGES` or `sections changes|history SMALL LARGE`.
 
 mod background;
 mod changes;
 mod history;
+mod maintenance;
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost_tests::{Cluster, Filling, Settings, fill, fill_with_tokens};
@@ -24,9 +25,12 @@ async fn main() -> anyhow::Result<()> {
     let sizes = arguments.map(|number| number.parse()).collect::<Result<Vec<usize>, _>>()?;
     let section = match (name.as_str(), sizes.as_slice()) {
         ("background", &[exchanges]) => Box::pin(background::section(exchanges)).await?,
-        ("changes", &[exchanges]) => Box::pin(changes::section(exchanges)).await?,
+        ("changes", &[small, large]) => Box::pin(changes::section(small, large)).await?,
+        ("maintenance", &[exchanges]) => Box::pin(maintenance::section(exchanges)).await?,
         ("history", &[small, large]) => Box::pin(history::section(small, large)).await?,
-        _ => bail!("usage: sections background|changes EXCHANGES, or sections history SMALL LARGE"),
+        _ => {
+            bail!("usage: sections background|maintenance EXCHANGES, or sections changes|history SMALL LARGE")
+        }
     };
     print!("{section}");
     Ok(())
@@ -55,16 +59,16 @@ async fn filled(settings: Settings, exchanges: usize, has_tokens: bool) -> anyho
 }
 
 async fn launch(cluster: &mut Cluster) -> anyhow::Result<()> {
-    (0..4).try_for_each(|member| cluster.launch(member))?;
-    for member in 0..4 {
+    (0..cluster.nodes.len()).try_for_each(|member| cluster.launch(member))?;
+    for member in 0..cluster.nodes.len() {
         cluster.ready(member).await?;
     }
     Ok(())
 }
 
 /// Verdicts a second under the foreground load.
-async fn foreground_rate(cluster: &Cluster) -> anyhow::Result<f64> {
-    let words = format!("bench --clients {CLIENTS} --seconds {LOAD_SECONDS} --no-proof -o json");
+async fn foreground_rate(cluster: &Cluster, seconds: u64) -> anyhow::Result<f64> {
+    let words = format!("bench --clients {CLIENTS} --seconds {seconds} --no-proof -o json");
     let ended = cluster.ctl(&words).await?;
     ensure!(ended.code == Some(0), "{ended:?}");
     let report: serde_json::Value = serde_json::from_slice(&ended.out)?;

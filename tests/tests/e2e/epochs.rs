@@ -367,15 +367,19 @@ fn new_shares_logged(
     })
 }
 
+fn end_request(
+    cluster: &Cluster,
+    change: &ApprovedChange,
+    shares: &NewShares,
+    from: Timestamp,
+) -> EndEpochRequest {
+    let key = operator::read_key(&cluster.path().join("operator/operator.key")).unwrap();
+    change::end_request((&cluster.trust, change), shares, (0, Digest::of(b"")), from, &key).unwrap()
+}
+
 /// Has the first server sign that its epoch ends so. Nobody leads the change any further.
 async fn ends_by(cluster: &Cluster, change: &ApprovedChange, shares: &NewShares, from: Timestamp) {
-    let request = EndEpochRequest {
-        change: change.to_bytes(),
-        new_shares: shares.to_bytes(),
-        log_size: 0,
-        log_root: Digest::of(b"").as_bytes().to_vec(),
-        from_millis: from.millis(),
-    };
+    let request = end_request(cluster, change, shares, from);
     EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
 }
 

@@ -114,7 +114,7 @@ impl Closer {
         let inherited = match &self.inheritance {
             Some(inheritance) => inheritance
                 .known(exchange)?
-                .or(has_given_up.then_some(Inherited::nothing(inheritance.begins))),
+                .or(unknown_until(inheritance, has_given_up).map(Inherited::nothing)),
             None => {
                 let kept = self.ledger.tenure().claimed_before();
                 Some(Inherited { is_blocked: kept.has(exchange)?, ..Inherited::nothing(kept.since) })
@@ -188,7 +188,7 @@ impl Closer {
         has_given_up: bool,
     ) -> Result<ListExchangeIdsResponse, Status> {
         let since = match &self.inheritance {
-            Some(inheritance) => inheritance.complete_since().or(has_given_up.then_some(inheritance.begins)),
+            Some(inheritance) => inheritance.complete_since().or(unknown_until(inheritance, has_given_up)),
             None => Some(self.ledger.tenure().claimed_before().since),
         };
         let (since, outside) = since.zip(self.outside.lock().clone()).ok_or_else(not_inherited)?;
@@ -261,6 +261,12 @@ impl Closer {
         }
         Ok(0)
     }
+}
+
+/// A member that lacks the epoch before its own says so once nobody will tell it any more: that epoch is given up, or
+/// the member has inherited all of it, and has lost its history since.
+fn unknown_until(inheritance: &Inheritance, has_given_up: bool) -> Option<Timestamp> {
+    (has_given_up || inheritance.are_complete()).then_some(inheritance.begins)
 }
 
 fn not_inherited() -> Status {

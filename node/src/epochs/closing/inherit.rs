@@ -115,7 +115,7 @@ impl Inheritance {
 
     /// The [`Inherited::since`] of all exchanges, once everything is inherited. That rests on the history, so it does
     /// not count while this has fewer verdicts than it had then.
-    pub(super) fn complete_since(&self) -> Option<Timestamp> {
+    pub fn complete_since(&self) -> Option<Timestamp> {
         let (since, verdicts) = *self.completion.get()?;
         (self.history.verdicts_before(self.epoch())? >= verdicts).then_some(since)
     }

@@ -210,3 +210,16 @@ async fn concurrent_requests_share_one_collection() {
     let asked = cluster.net.asked.lock().iter().filter(|(by, ..)| *by == 0).count();
     assert!(asked <= 2 * (MEMBERS - 1), "{asked} shares were asked for");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_member_gives_no_share() {
+    let cluster = Cluster::start().await;
+    let exchange = cluster.order(1, Verdict::Released).await;
+    cluster.certified(&[0], &exchange).await;
+    let Member { witness, ledger, .. } = &cluster.members[0];
+    witness.share_for(&exchange).unwrap();
+    // Its share is not erased, as a credential can't be.
+    ledger.tenure().reach(crate::ledger::Stage::Frozen);
+    assert!(witness.share_for(&exchange).is_err());
+    assert!(witness.undecided(&exchange).unwrap().certificate.is_some(), "its closing has the certificate");
+}

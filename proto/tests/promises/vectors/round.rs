@@ -92,6 +92,16 @@ fn statements_are_taken_as_in_the_vectors() {
     });
     made.valid("last-round", "For the last round that there is.", fields(last.bytes()));
 
+    let inherited = statement(world, 0, |statement| {
+        let leaf = Leaf { round: second(), ..world.leaf(Verdict::Released) };
+        (statement.epoch, statement.certificate) = (1, Some(world.certificate(leaf, &[0, 1, 2])));
+    });
+    made.valid(
+        "inherited",
+        "A certificate of an earlier epoch may be of any round.",
+        fields(inherited.bytes()),
+    );
+
     let opened = Envelope::open(whole.bytes(), key);
     made.faults("", opened.faults(), fields);
     made.faults("payload-", opened.payload_faults(), fields);

@@ -3,20 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::audit_client::AuditClient;
-use fairpost_api::v1::{ExchangeStage, GetClosingResponse, GetExchangeRequest};
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::{EndEpochRequest, ExchangeStage, GetClosingResponse, GetExchangeRequest};
+use fairpost_node::config::Config;
 use fairpost_ops::change;
+use fairpost_ops::operator::read_key;
 use fairpost_proto::evidence::{Answer, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::stage::{Place, Stage};
 use fairpost_tests::{
-    Cluster, People, Settings, beginning, begun, call, envelope, eventually, mail, open, prove, request,
+    Cluster, People, Settings, beginning, begun, call, envelope, eventually, mail, member_channel, open,
+    prove, request,
 };
 
 use super::hand_over::{client, gets_no_second_verdict, share_file};
-use super::{HOUR, approved_refresh, ends_by, fine, launched, new_shares, new_shares_logged};
+use super::{HOUR, approved_refresh, end_request, ends_by, fine, launched, new_shares, new_shares_logged};
 use crate::leader::told;
 use crate::loss::ctl;
 
@@ -168,6 +173,33 @@ async fn a_deadline_during_a_partition_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_epoch_is_never_decided_again() {
+    let mut old = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let people = People::new(&old).unwrap();
+    let sealed = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
+    client(&old, 0).withdraw(&people.sender, &sealed).await.unwrap();
+    let (mut new, from) = launched(&old, &NAMES).await;
+    (0..4).for_each(|server| old.kill(server).unwrap());
+    for server in 0..4 {
+        new.stop(server).await.unwrap();
+        let config = new.nodes[server].config.display().to_string();
+        ctl(0, &["node", "retire", "--config", &config, "--epoch", "0", "--force"]).await;
+        new.launch(server).unwrap();
+    }
+    until(from.plus(Span::from_seconds(1))).await;
+    let mut later = people.seal(&new, Protocol::Cmp2, HOUR).unwrap();
+
+    // The next epoch inherits the mails of this one, and none of the abandoned one.
+    let (last, _) = launched(&new, &NAMES).await;
+    last.handed_over(&[]).await.unwrap();
+    assert_eq!(open(&client(&last, 0), &people, &mut later).await.unwrap(), mail());
+    assert_eq!(prove(&client(&last, 0), &people, &mut later).await.unwrap().epoch, 2);
+    let hasty = Options { deadline: Duration::from_secs(3), ..Options::default() };
+    let redeemed = Client::new(last.trust.clone(), hasty).unwrap().redeem(&people.recipient, &sealed).await;
+    assert!(redeemed.is_err(), "{redeemed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_hand_over_survives_kills_at_each_step() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let (people, client) = (People::new(&cluster).unwrap(), client(&cluster, 0));
@@ -225,6 +257,22 @@ async fn a_lone_signature_hangs_no_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn members_alone_choose_no_next_view() {
+    let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let approved = approved_refresh(&cluster).await;
+    let shares = new_shares(&cluster, &approved).await;
+    let genuine = end_request(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(600)));
+    let byzantine = read_key(&Config::load(&cluster.nodes[3].config).unwrap().identity).unwrap();
+    let mut server = EpochsClient::new(member_channel(&cluster, &byzantine, 0).unwrap());
+    let other_view = EndEpochRequest { log_size: 1, ..genuine.clone() };
+    for request in [other_view, EndEpochRequest { operator_start: Vec::new(), ..genuine.clone() }] {
+        let refused = server.end_epoch(request).await.unwrap_err();
+        assert_eq!(refused.message(), "no operator has asked for this next view");
+    }
+    server.end_epoch(genuine).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn closings_keep_what_claims_have_kept() {
     let settings = Settings { skew_millis: 1000, level: Some(3), ..Settings::default() };
     let mut cluster = Cluster::start(settings).await.unwrap();
@@ -240,7 +288,7 @@ async fn closings_keep_what_claims_have_kept() {
     cluster.handed_over(&[]).await.unwrap();
     assert!(cluster.data(0).join("epochs/1/data/claims-before-1").exists());
 
-    // The second change comes before anything is known of the first, and a newcomer joins by it.
+    // The last change follows before the one before it has begun, and a newcomer joins by it.
     ctl(0, &["upgrade", "finish", "--dir", &dir]).await;
     let card = cluster.recruit("n5").await.unwrap().display().to_string();
     cluster.change(&["key", "refresh"]).await.unwrap();

@@ -52,7 +52,9 @@ async fn refresh(cluster: &mut Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_process_and_port_serve_every_epoch() {
-    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    // The first level that does so, and the last that hands over by claims.
+    let mut cluster =
+        Cluster::start(Settings { skew_millis: 1000, level: Some(3), ..Settings::default() }).await.unwrap();
     let (people, first) = (People::new(&cluster).unwrap(), cluster.trust.clone());
     let (dir, first_file) = (text(&cluster.path()), cluster.path().join("first.trust"));
     fs::copy(cluster.path().join("cluster.trust"), &first_file).unwrap();
