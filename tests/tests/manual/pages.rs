@@ -64,6 +64,8 @@ pages! {
     gateway_operation: "docs/gateway-operation.md",
 }
 
+const AT_THE_ROOT: [&str; 5] = ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
+
 /// All pages in this folder and below it, by their paths in the project.
 fn pages_in(folder: &str, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(root().join(folder)).unwrap() {
@@ -79,7 +81,7 @@ fn pages_in(folder: &str, found: &mut BTreeSet<String>) {
 
 #[test]
 fn every_page_with_commands_is_run() {
-    let mut pages = BTreeSet::from(["README.md".to_owned(), "CHANGELOG.md".to_owned()]);
+    let mut pages = BTreeSet::from(AT_THE_ROOT.map(str::to_owned));
     pages_in("docs", &mut pages);
     let mut left_out = 0;
     for name in &pages {
@@ -93,7 +95,7 @@ fn every_page_with_commands_is_run() {
 
 #[test]
 fn every_link_between_pages_leads_somewhere() {
-    let mut pages = BTreeSet::from(["README.md".to_owned(), "CHANGELOG.md".to_owned()]);
+    let mut pages = BTreeSet::from(AT_THE_ROOT.map(str::to_owned));
     for folder in ["docs", "ops/examples", "proto/vectors", "client/python"] {
         pages_in(folder, &mut pages);
     }
