@@ -1,26 +1,17 @@
-//! A server whose epoch has ended leaves its undecided exchanges to the next one, and erases its share.
+//! A server's part at both ends of its epoch: it takes over from the one before, and hands over to the next.
 //!
-//! # Specification
-//!
-//! From level 4 on it lets what is in flight finish for a moment, freezes, and erases its share: see [`super::closing`].
-//! Below level 4 it hands over by claims:
-//!
-//! 1. **Stop.** When the next epoch begins, the server has nothing new ordered. It first needs to know what the epoch before has left to it.
-//! 2. **Close.** Once it has all that the leader has ordered, it writes its [claims](Claims): what it has voted for, what stands in its ledger, and
-//!    what earlier epochs have not left. It votes for nothing else from then on. The next epoch [takes over](super::take_over) what a quorum leaves.
-//! 3. **Settle.** It has the token of each exchange that it may have voted for.
-//! 4. **Erase**, once a quorum has settled. Each certificate has an honest voter among those, and that one has the token.
-//!
-//! Waiting for the leader decides nothing. It has honest members claim the same: an exchange that only some of them claim may get no verdict.
+//! From level 4 on it lets what is in flight finish for a moment, freezes, and erases its share ([`super::closing`]).
+//! Below that it hands over by claims (`claiming`).
 //!
 //! # Guarantees
 //!
-//! - No exchange is decided by two epochs, and none loses its token (the model `hand_over`; e2e test `no_mail_is_decided_on_both_sides`).
+//! - No exchange gets two verdicts (e2e test `no_mail_is_decided_on_both_sides`).
 //! - The next epoch needs no old server for what was open (e2e test `open_mails_outlive_the_old_servers`).
+
+mod claiming;
 
 use std::future::pending;
 use std::io;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -30,7 +21,6 @@ use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::level::Level;
 use fairpost_proto::trust::Trust;
-use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Status;
@@ -39,16 +29,13 @@ use tracing::{info, warn};
 use super::closing::{Closer, Inheritance};
 use super::known::{self, Begun, Files};
 use super::revocations;
-use super::take_over::TakeOver;
 use super::waiting::{self, Pauses, persist};
 use crate::consensus::{self, sequencer};
 use crate::history;
 use crate::host::halt::halted;
-use crate::ledger::claims;
-use crate::ledger::{Claims, Stage};
+use crate::ledger::Stage;
 use crate::members::MemberClients;
-use crate::store::{self, IdPage, Ledger};
-use crate::witness::store::Index;
+use crate::store::{self, Ledger};
 use crate::witness::{self, copies};
 
 /// How long a server waits for the leader to stop, beyond the skew. By then no honest server has anything ordered.
@@ -207,32 +194,6 @@ impl HandOver {
         }
     }
 
-    /// Fetches the claims of the epoch before, and never ends. Who has closed goes on by those that it had then.
-    async fn take_over(&self) {
-        let Options { trust, files, ledger, credentials, begun, .. } = &*self.own;
-        let (own, tenure) = (trust.view(), ledger.tenure());
-        let is_done = tenure.stage().is_final()
-            || tenure.has_closings()
-            || self.has_given_up_before() && tenure.has_taken_over();
-        let begun = begun.as_ref().filter(|begun| !begun.is_after_loss() && !is_done);
-        if let Some((begun, before)) =
-            begun.zip(own.epoch().checked_sub(1).and_then(|before| trust.view_of(before)))
-        {
-            waiting::until(begun.from).await;
-            TakeOver { before, own, files, tenure, credentials }.run().await;
-        }
-        pending().await
-    }
-
-    /// Lets exchanges of earlier epochs be ordered once a quorum can vote for them.
-    async fn hear_of_take_over(&self) {
-        let tenure = self.own.ledger.tenure();
-        tenure.taken_over().await;
-        self.quorum_says(|| true, |status| status.has_taken_over).await;
-        tenure.quorum_has_taken_over();
-        info!("this epoch decides the exchanges that the one before has left");
-    }
-
     /// Waits until the next epoch has its view, and gives the trust that ends with it.
     async fn next(&self) -> Arc<Trust> {
         let (own, mut newest) = (self.own.trust.view().epoch(), self.own.newest.clone());
@@ -316,28 +277,6 @@ impl HandOver {
         self.closer.prepare_list().await;
     }
 
-    async fn close(&self) {
-        let Options { ledger, witness, sequencer, .. } = &*self.own;
-        if matches!(ledger.tenure().stage(), Stage::Closed(_)) {
-            return;
-        }
-        let ordering = sequencer.pause().await;
-        ledger.tenure().reach(Stage::Stopped);
-        drop(ordering);
-        let pauses = Pauses::new();
-        // Only a server that may sign knows all that it has signed.
-        while !witness.may_sign() {
-            pauses.pause().await;
-        }
-        self.catch_up().await;
-        let _voting = witness.pause_voting().await;
-        ledger.tenure().reach(Stage::Closing);
-        let own = self.clone();
-        let claims = persist("writing this server's claims", move || own.write_claims()).await;
-        info!(bytes = claims.size(), "has closed: the next epoch decides what this server does not claim");
-        ledger.tenure().reach(Stage::Closed(Arc::new(claims)));
-    }
-
     /// Waits until the leader has stopped, and all that it has ordered is here; or until that is not to be expected.
     async fn catch_up(&self) {
         let Options { index, trust, ledger, consensus, .. } = &*self.own;
@@ -361,27 +300,6 @@ impl HandOver {
         warn!("no leader says where this epoch's log ends: this server closes with what it has");
     }
 
-    fn write_claims(&self) -> Result<Claims, Error> {
-        let Options { files, ledger, witness, .. } = &*self.own;
-        let kept = ledger.tenure().claimed_before();
-        let voted = IdPage::chain(|from| witness.exchange_ids(Index::Voted, from));
-        let lists =
-            vec![voted, IdPage::chain(|from| ledger.exchange_ids(from)), kept.exchanges(&IdPage::FIRST)?];
-        Ok(files.put_claims(kept.since, claims::merge(lists, 1))?)
-    }
-
-    async fn erase(&self) {
-        if !self.own.files.is_settled() {
-            let is_settled = |status: &NodeStatus| status.next_epoch.is_some_and(|next| next.is_settled);
-            let mut heard = pin!(self.quorum_says(|| self.is_settled.load(Ordering::Relaxed), is_settled));
-            tokio::select! {
-                () = &mut heard => {}
-                () = self.settle() => heard.await,
-            }
-        }
-        self.erase_share().await;
-    }
-
     async fn erase_share(&self) {
         if !self.own.files.is_settled() {
             let files = self.own.files.clone();
@@ -397,57 +315,6 @@ impl HandOver {
                 "the share is no longer needed, and is a credential that this server can't erase: destroy it"
             );
         }
-    }
-
-    /// Waits for the tokens of all that this server claims. [`witness::copies`] gets those that are missing.
-    async fn settle(&self) {
-        let (claims, own) = (self.own.ledger.tenure().closed().await, self.clone());
-        let mut lacking = persist("looking for tokens", move || own.lacking(claims.exchanges())).await;
-        let pauses = Pauses::new();
-        while !lacking.is_empty() {
-            pauses.pause().await;
-            let own = self.clone();
-            lacking = persist("looking for tokens", move || own.lacking(lacking.into_iter().map(Ok))).await;
-        }
-        self.is_settled.store(true, Ordering::Relaxed);
-    }
-
-    /// Those of these exchanges that have no token here, and that this server has voted for, or still may.
-    fn lacking(
-        &self,
-        exchanges: impl Iterator<Item = io::Result<ExchangeId>>,
-    ) -> Result<Vec<ExchangeId>, Error> {
-        let (Options { ledger, witness, .. }, mut lacking) = (&*self.own, Vec::new());
-        for exchange in exchanges {
-            let exchange = exchange?;
-            let may_vote = || match ledger.exchange(&exchange)? {
-                Some(held) => Ok::<_, Error>(ledger.tenure().votes_for(&held.nro)),
-                // Else it was in a branch that this server has left, and may come again.
-                None => Ok(!ledger.tenure().is_claimed_before(&exchange)),
-            };
-            if witness.token(&exchange)?.is_none()
-                && (witness.voted_round(&exchange)?.is_some() || may_vote()?)
-            {
-                lacking.push(exchange);
-            }
-        }
-        Ok(lacking)
-    }
-
-    /// Waits until a quorum of this epoch has said something that stays true: this server by `own`, the others by their status.
-    async fn quorum_says(&self, own: impl Fn() -> bool, says: impl Fn(&NodeStatus) -> bool) {
-        let (quorum, own, says) = (self.own.trust.view().quorum(), &own, &says);
-        let each = (0..).take(quorum.n()).map(|member: u16| async move {
-            let pauses = Pauses::new();
-            while !if member == self.own.index {
-                own()
-            } else {
-                self.ask(member).await.is_some_and(|status| says(&status))
-            } {
-                pauses.pause().await;
-            }
-        });
-        each.collect::<FuturesUnordered<_>>().take(quorum.q()).count().await;
     }
 
     async fn ask(&self, member: u16) -> Option<NodeStatus> {

@@ -64,7 +64,8 @@ pages! {
     gateway_operation: "docs/gateway-operation.md",
 }
 
-const AT_THE_ROOT: [&str; 5] = ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
+const AT_THE_ROOT: [&str; 5] =
+    ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
 
 /// All pages in this folder and below it, by their paths in the project.
 fn pages_in(folder: &str, found: &mut BTreeSet<String>) {

@@ -8,6 +8,7 @@
 //!   `q` have ended, and an id is stored only for what a quorum's closings show.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fairpost_api::v1::{ListExchangeIdsRequest, LogPrefix};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
@@ -23,6 +24,9 @@ use crate::store::{History, IdPage};
 
 /// How many exchanges of one list are inherited at a time.
 const AT_ONCE: usize = 8;
+/// No more is inherited while so many verdicts await their quorum certificate, for at most so long each time: every
+/// inherited certificate takes a later round, and an epoch may leave many if it was still making their tokens.
+const BACKLOG: (usize, Duration) = (64, Duration::from_secs(5));
 
 impl Inheritance {
     /// Returns once the old members are needed no longer.
@@ -140,7 +144,15 @@ impl Inheritance {
             lacking.collect::<Result<Vec<_>, _>>()
         });
         let lacking = stream::iter(lacking.await??).map(Ok);
-        lacking.try_for_each_concurrent(AT_ONCE, |exchange| Box::pin(self.inherit(exchange))).await
+        lacking.try_for_each_concurrent(AT_ONCE, |exchange| Box::pin(self.inherit_paced(exchange))).await
+    }
+
+    async fn inherit_paced(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
+        let pauses = Pauses::new();
+        while self.witness.uncertified() > BACKLOG.0 && pauses.waited() < BACKLOG.1 {
+            pauses.pause().await;
+        }
+        self.inherit(exchange).await
     }
 }
 

@@ -30,7 +30,6 @@ use tracing::{debug, info};
 
 use super::Error;
 use super::combine::{Summary, combine};
-use crate::history;
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{Closings, Ownership};
@@ -38,6 +37,7 @@ use crate::members::{self, calls::connect};
 use crate::messages::EVIDENCE;
 use crate::witness::records::{Inherited, Receipt};
 use crate::witness::store::Store;
+use crate::{history, witness};
 
 /// How long an old member may take to answer.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -56,6 +56,7 @@ pub struct Inheritance {
     pub(super) members: Vec<EpochsClient<Channel>>,
     /// This member's place there, if it had one.
     pub(super) own: Option<usize>,
+    pub(super) witness: witness::Handle,
     pub(super) store: Store,
     pub(super) history: history::Handle,
     /// As [`Store::completion`].
@@ -83,7 +84,7 @@ impl Inheritance {
     pub fn open(
         (trust, begins): (&Arc<Trust>, Timestamp),
         (key, credentials): (KeyId, &Credentials),
-        store: Store,
+        (witness, store): (witness::Handle, Store),
         history: history::Handle,
     ) -> Result<Option<Arc<Self>>, members::Error> {
         let Some(before) = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before))
@@ -101,6 +102,7 @@ impl Inheritance {
             own: before.member_by_key(key).map(|(place, _)| place.into()),
             // What can't be read is completed again.
             completion: store.completion().ok().flatten().map(OnceLock::from).unwrap_or_default(),
+            witness,
             store,
             history,
             empty: Mutex::new(LruCache::new(REMEMBERED)),

@@ -71,7 +71,6 @@ pub(super) async fn start(
     let (begun, next) = restore_tenure(setting)?;
     let Stores { log, witness: witness_store, signing, era } =
         Box::pin(recover(setting, share.as_mut())).await?;
-    let inheritance = open_inheritance(setting, begun.as_ref(), &witness_store)?;
     let (blaming, blame) = blame::Service::open(
         blame::Options { trust: Arc::clone(trust), clock: clock::now },
         witness_store.clone(),
@@ -99,6 +98,7 @@ pub(super) async fn start(
         incomplete: INCOMPLETE,
     };
     let (witnessing, witness) = witness::actor::Actor::new(options, witness_store.clone(), signing);
+    let inheritance = open_inheritance(setting, begun.as_ref(), (witness.clone(), witness_store.clone()))?;
     let blame = witness.blame().clone();
     raft.tell_of_two(Arc::new(move |both| blame.entries(both)));
     peers.answer_to(witness.clone());
@@ -170,11 +170,11 @@ fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<Begun>, Option<Begun>
 fn open_inheritance(
     Setting { host, trust, disks, .. }: &Setting<'_>,
     begun: Option<&Begun>,
-    store: &witness::store::Store,
+    witness: (witness::Handle, witness::store::Store),
 ) -> Result<Option<Arc<Inheritance>>, Error> {
     let Some(begun) = begun.filter(|begun| begun.has_closings()) else { return Ok(None) };
     let member = (chain::key_id(&host.succession.identity.verifying_key()), &host.credentials);
-    let inheritance = Inheritance::open((trust, begun.from), member, store.clone(), host.history.clone())?;
+    let inheritance = Inheritance::open((trust, begun.from), member, witness, host.history.clone())?;
     if let Some(inheritance) = &inheritance {
         disks.ledger.tenure().inherit_by(Arc::<Inheritance>::downgrade(inheritance));
     }
