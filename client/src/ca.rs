@@ -25,6 +25,7 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
+use crate::authentication::Authentication;
 use crate::{pem, secret_file, x509};
 
 /// The CA's certificate in its folder.
@@ -181,6 +182,29 @@ pub fn issue_for_key(
     days: u32,
     now: Timestamp,
 ) -> Result<String, Error> {
+    issue_with_subject(folder, address, key, Vec::new(), days, now)
+}
+
+/// The same, with how the holder was authenticated in the certificate's subject.
+pub fn issue_authenticated(
+    folder: &Path,
+    address: &Address,
+    key: &VerifyingKey,
+    authentication: &Authentication,
+    days: u32,
+    now: Timestamp,
+) -> Result<String, Error> {
+    issue_with_subject(folder, address, key, authentication.subject_attributes(), days, now)
+}
+
+fn issue_with_subject(
+    folder: &Path,
+    address: &Address,
+    key: &VerifyingKey,
+    attributes: Vec<(&[u64], String)>,
+    days: u32,
+    now: Timestamp,
+) -> Result<String, Error> {
     let ca_key = read_key(&folder.join(KEY))?;
     let path = folder.join(CERTIFICATE);
     let text = fairpost_proto::armor::text(
@@ -188,6 +212,9 @@ pub fn issue_for_key(
     );
     let not_after = anchor_end(&path, &text)?;
     let mut parameters = parameters(address.as_str(), now, days);
+    for (oid, value) in attributes {
+        parameters.distinguished_name.push(DnType::CustomDnType(oid.to_vec()), value);
+    }
     if now.plus(days_span(days)) > not_after {
         return Err(Error::Days { days, not_after });
     }

@@ -11,6 +11,7 @@
 //! | sender | seals a mail, and sends it | [`seal::seal`], [`mail::pack()`] |
 //! | recipient | looks at it, and opens or refuses it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
 //! | sender | has it proved when it was posted | [`Client::post`], [`PostingProof`] |
+//! | sender | proves what she wrote, accepted or not | [`seal::seal_with_opening`], [`opening`] |
 //! | sender | withdraws it, or proves what became of it | [`Client::withdraw`], [`Client::proof`] |
 //! | everybody | takes a card, a certificate, a trust file out of a saved mail | [`saved`] |
 //! | either | asks where it stands | [`Client::status`] |
@@ -33,6 +34,7 @@
 pub mod address;
 #[doc(hidden)]
 pub mod arguments;
+pub mod authentication;
 pub mod ca;
 pub mod card;
 pub mod certificate;
@@ -42,12 +44,14 @@ pub mod draft;
 pub mod identity;
 pub mod interrupt;
 pub mod mail;
+pub mod opening;
 pub mod pem;
 pub mod saved;
 pub mod seal;
 pub mod sealed_mail;
 pub mod secret_file;
 pub mod spool;
+mod text;
 pub mod trust;
 pub mod x509;
 

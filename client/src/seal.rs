@@ -5,26 +5,24 @@
 //! in other languages.
 
 pub mod clock;
-mod to_address;
 pub mod wording;
 
 use std::io::{self, Read, Seek, Write};
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp};
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp};
 use fairpost_proto::sealed::{self, Access, Salt, Sealing};
-use fairpost_proto::terms::{self, Fields, Recipient, Sender, Terms};
+use fairpost_proto::terms::{self, Address, Fields, Recipient, Sender, Terms};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::{cbor, letter};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
+use zeroize::Zeroizing;
 
 use crate::card::{self, Card};
 use crate::identity::{self, Identity};
 use crate::spool::Spool;
-
-pub use to_address::seal_to_address;
 
 /// Why a mail was not sealed. Nothing that counts has left the caller's hands.
 #[derive(Debug, thiserror::Error)]
@@ -78,6 +76,18 @@ impl Default for Options {
     }
 }
 
+/// Whom the terms name as the recipient.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum To<'t> {
+    /// The owner of a card, as in [`seal`].
+    Card(&'t Card),
+    /// Whoever has a valid certificate for an address, as in [`seal_to_address`]. Requires [`Protocol::Cmp1`].
+    Address(&'t Address),
+    /// The holder of one signing key, which may be certified for the address later. Requires [`Protocol::Cmp1`].
+    Key(&'t Address, KeyId),
+}
+
 /// What was sealed.
 #[derive(Clone, Debug)]
 pub struct Sealed {
@@ -107,31 +117,108 @@ pub fn seal(
     mail: impl Read + Seek,
     out: impl Write,
 ) -> Result<Sealed, Error> {
-    let now = options.now.unwrap_or_else(crate::now);
-    card.check(trust, now)?;
-    let recipient = Recipient { address: card.address().clone(), key: Some(card.key_id()) };
-    let access = match options.protocol {
-        Protocol::Cmp1 => Access::Cmp1,
-        Protocol::Cmp2 => {
-            Access::Cmp2 { recipient: card.sealing_key(), sender: identity.sealing_key().public() }
-        }
-    };
-    seal_for(identity, recipient, access, trust, Options { now: Some(now), ..options }, mail, out)
+    let (sealed, _) = seal_for(identity, To::Card(card), trust, options, mail, out)?;
+    Ok(sealed)
 }
 
-/// Seals to whom the terms are to name, with a lock that `access` opens.
+/// Seals `mail` from `identity` to an address alone: writes the sealed part to `out`.
+///
+/// Any certificate for the address that the cluster trusts signs the receipt, also one that is issued after the mail was sealed.
+/// Only [`Protocol::Cmp1`] does without the recipient's keys: whoever has the sealed mail can read it once it is released, so seal with
+/// [`seal`] where there is a card. All else is as there.
+///
+/// # Errors
+///
+/// Any [`Error`] but [`Error::Card`]; [`Error::Io`] of the kind `InvalidInput` for options with [`Protocol::Cmp2`], which
+/// [`Options::default`] has. Then nothing is written.
+pub fn seal_to_address(
+    identity: &Identity,
+    recipient: &Address,
+    trust: &Trust,
+    options: Options,
+    mail: impl Read + Seek,
+    out: impl Write,
+) -> Result<Sealed, Error> {
+    let (sealed, _) = seal_for(identity, To::Address(recipient), trust, options, mail, out)?;
+    Ok(sealed)
+}
+
+/// Seals as [`seal`] or [`seal_to_address`] does, and writes the mail's [opening](crate::opening) to `opening`.
+///
+/// The opening can't be made later, and is for the sender alone. Reads the mail a third time.
+///
+/// # Errors
+///
+/// Those of [`seal`] and [`seal_to_address`]. Discard both outputs then.
+pub fn seal_with_opening(
+    identity: &Identity,
+    to: To<'_>,
+    trust: &Trust,
+    options: Options,
+    mut mail: impl Read + Seek,
+    out: impl Write,
+    mut opening: impl Write,
+) -> Result<Sealed, Error> {
+    let begin = mail.stream_position()?;
+    let (sealed, salt) = seal_for(identity, to, trust, options, &mut mail, out)?;
+    mail.seek(io::SeekFrom::Start(begin))?;
+    crate::opening::write_header(sealed.exchange, &salt, &mut opening)?;
+    let (first, (second, _)) = (sealed.terms.content, crate::opening::copy_committed(&*salt, mail, opening)?);
+    if first != second {
+        return Err(Error::Changed { first, second });
+    }
+    Ok(sealed)
+}
+
+/// The recipient for the terms, and who can open the lock.
+fn resolve(
+    to: To<'_>,
+    sender: &Identity,
+    trust: &Trust,
+    protocol: Protocol,
+    now: Timestamp,
+) -> Result<(Recipient, Access), Error> {
+    let (address, key) = match to {
+        To::Card(card) => {
+            card.check(trust, now)?;
+            (card.address(), Some(card.key_id()))
+        }
+        To::Address(address) => (address, None),
+        To::Key(address, key) => (address, Some(key)),
+    };
+    let access = match (protocol, to) {
+        (Protocol::Cmp1, _) => Access::Cmp1,
+        (Protocol::Cmp2, To::Card(card)) => {
+            Access::Cmp2 { recipient: card.sealing_key(), sender: sender.sealing_key().public() }
+        }
+        (Protocol::Cmp2, _) => {
+            // Released programs match all variants of the error, so it can't have one more.
+            let message = format!(
+                "{protocol} seals to the keys on the recipient's card, and there is only the address {address}: ask for \
+                 the card, or seal under {}",
+                Protocol::Cmp1
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, message).into());
+        }
+    };
+    Ok((Recipient { address: address.clone(), key }, access))
+}
+
+/// Seals, and also returns the salt of the commitment.
 fn seal_for(
     identity: &Identity,
-    recipient: Recipient,
-    access: Access,
+    to: To<'_>,
     trust: &Trust,
     options: Options,
     mut mail: impl Read + Seek,
     mut out: impl Write,
-) -> Result<Sealed, Error> {
+) -> Result<(Sealed, Zeroizing<[u8; Salt::SIZE]>), Error> {
     let Options { protocol, lifetime, now } = options;
     let now = now.unwrap_or_else(crate::now);
-    let salt = Salt::generate(&mut OsRng);
+    let (recipient, access) = resolve(to, identity, trust, protocol, now)?;
+    let mut salt_bytes = Zeroizing::new([0; Salt::SIZE]);
+    OsRng.fill_bytes(&mut *salt_bytes);
+    let salt = Salt::from_bytes(*salt_bytes);
     let begin = mail.stream_position()?;
     let content = sealed::content_commitment(&salt, &mut mail)?;
     mail.seek(io::SeekFrom::Start(begin))?;
@@ -164,5 +251,5 @@ fn seal_for(
     body.rewind()?;
     io::copy(&mut body, &mut out)?;
     out.flush()?;
-    Ok(Sealed { terms, exchange, nro, length: made.length })
+    Ok((Sealed { terms, exchange, nro, length: made.length }, salt_bytes))
 }

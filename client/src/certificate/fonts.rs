@@ -27,6 +27,10 @@ impl Fonts {
     pub(super) fn load() -> Result<Self, Error> {
         Ok(Self { regular: Weight::load(REGULAR)?, bold: Weight::load(BOLD)? })
     }
+
+    pub(super) const fn weight(&self, is_bold: bool) -> &Weight {
+        if is_bold { &self.bold } else { &self.regular }
+    }
 }
 
 impl Weight {
@@ -88,12 +92,9 @@ impl Weight {
 
     /// `text` in characters that can be shown.
     fn shown(&self, text: &str) -> String {
-        let shown = |character: char| match character {
-            _ if character.is_whitespace() => ' ',
-            _ if character.is_control() || self.metrics.glyph_index(character).is_none() => MISSING,
-            _ => character,
-        };
+        let shown =
+            |character| if self.metrics.glyph_index(character).is_some() { character } else { MISSING };
         // A soft hyphen is nothing to see.
-        text.chars().filter(|character| *character != '\u{AD}').map(shown).collect()
+        crate::text::printable(text).chars().filter(|character| *character != '\u{AD}').map(shown).collect()
     }
 }

@@ -2,51 +2,63 @@
 //!
 //! # Specification
 //!
-//! PDF/A-3a (ISO 19005-3): one page in a reader's language, and two embedded files, which `pdfdetach` and most viewers take out as they
-//! went in:
+//! PDF/A-3a (ISO 19005-3): one or more pages in a reader's language, and embedded files, which `pdfdetach` and most
+//! viewers take out as they went in:
 //!
 //! | file | relationship | what it is |
 //! |---|---|---|
-//! | `proof.cbor` | Data | the [`Proof`], which the page sums up |
+//! | `proof.cbor` | Data | the [`Proof`] that the page sums up; in a certificate of posting, the [`PostingProof`] |
+//! | `posting.cbor` | Data | the [`PostingProof`] beside a [`Proof`], after the bytes [`SELF_DESCRIBED`] |
 //! | `message.fairpost` | Supplement | the sealed part of the mail |
+//! | `message.opening` | Supplement | the [opening](crate::opening) of the mail's commitment |
 //!
-//! [`read()`] takes both out again, also where a viewer has saved the PDF anew, or where it lies in a mail. It knows them by how they begin,
-//! whatever they are called by then.
+//! [`read()`] takes them out again, also where a viewer has saved the PDF again, or where it lies in a mail. It knows
+//! them by how they begin, whatever they are called by then.
 //!
 //! # Guarantees
 //!
-//! - The page says what the judge found in the proof, and nothing of the mail's content; a subject stands on it only if the caller gives
-//!   one, and is then said not to be proved ([`Certificate::write`]; test `the_page_says_what_was_proved`).
-//! - Whoever reads a certificate believes the proof inside alone ([`read()`] gives nothing else).
+//! - The page says what the judge found in the proofs, and sets the provider's statements apart. It shows nothing of
+//!   the content without [`Certificate::describe_mail`] or [`Certificate::subject`] (test `the_page_says_what_was_proved`).
+//! - A recipient's copy has nothing of a mail that was not released (test `recipient_copy_hides_unreleased_content`).
+//! - Whoever reads a certificate trusts the embedded evidence alone ([`read()`] gives nothing else).
 //! - No text breaks the page or its conformity, whatever its length and characters (test `any_subject_fits_on_the_page`).
-//! - The same proof and mail make the same bytes (test `the_same_proof_makes_the_same_file`).
+//! - The same inputs make the same bytes (test `the_same_proof_makes_the_same_file`).
 
+mod brand;
+mod event;
 mod facts;
 mod fonts;
 mod layout;
+pub(crate) mod load;
 mod page;
 mod read;
+mod summary;
 mod texts;
 mod write;
 
 use std::io::{self, Read, Seek};
 
-use fairpost_proto::proof::{Claim, Proof};
+use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::posting::{self, PostingProof};
+use fairpost_proto::proof::Proof;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 
-pub use read::{Contents, ReadError, read};
-pub use texts::Language;
+pub use brand::{Brand, Logo, SettingError, TimeZone};
+pub use event::{Event, EventKind};
+pub use read::{Contents, ReadError, read, read_with_pdf};
+pub use texts::{Language, Texts};
 
+use crate::authentication::Method;
+use crate::opening;
 use facts::Facts;
 
-/// The longest sealed part that fits into a certificate, in bytes.
+/// The most bytes of sealed part and opening that fit into a certificate together.
 pub const MAX_SEALED: usize = 64 << 20;
 
-/// The name of the embedded proof.
-const PROOF: &str = "proof.cbor";
-/// The name of the embedded sealed part.
-const SEALED: &str = "message.fairpost";
+/// The tag "self-described CBOR" (RFC 8949 §3.4.6), with which `posting.cbor` begins. Older readers refuse a PDF with
+/// two proofs; this makes them skip the second.
+pub const SELF_DESCRIBED: &[u8] = b"\xD9\xD9\xF7";
 
 /// Why there is no certificate.
 #[derive(Debug, thiserror::Error)]
@@ -70,22 +82,92 @@ pub enum Error {
     /// The document does not conform to PDF/A-3: a fault of this library.
     #[error("the certificate could not be written: {0}")]
     Document(String),
+    /// The proof of posting is not valid.
+    #[error(transparent)]
+    Posting(#[from] posting::Error),
+    /// The proof of posting is about another mail.
+    #[error("the proof of posting is for exchange {found}, and the proof is about {expected}")]
+    OtherPosting {
+        /// The exchange of the proof.
+        expected: ExchangeId,
+        /// The exchange of the proof of posting.
+        found: ExchangeId,
+    },
+    /// The opening does not match the mail's commitment.
+    #[error(transparent)]
+    Opening(#[from] opening::Error),
+}
+
+/// The proof that a certificate sums up.
+#[derive(Clone, Copy, Debug)]
+enum Basis<'b> {
+    Verdict(&'b Proof),
+    Posting(&'b PostingProof),
 }
 
 /// A certificate to be written.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Certificate<'c> {
-    proof: &'c Proof,
+    basis: Basis<'c>,
     trust: &'c Trust,
     language: Language,
+    texts: Option<&'c Texts>,
+    time_zone: Option<&'c TimeZone>,
     subject: Option<&'c str>,
+    posting: Option<&'c PostingProof>,
+    opening: Option<&'c [u8]>,
+    events: &'c [Event],
+    authentication: Option<Method>,
+    provider: Option<&'c Brand>,
+    customer: Option<&'c Brand>,
+    verification_page: Option<&'c str>,
     is_undeliverable: bool,
+    describes_mail: bool,
+    is_for_recipient: bool,
+    is_to_be_sealed: bool,
+}
+
+// The opening must not end up in a log.
+impl std::fmt::Debug for Certificate<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Certificate")
+            .field("basis", &self.basis)
+            .field("language", &self.language)
+            .finish_non_exhaustive()
+    }
 }
 
 impl<'c> Certificate<'c> {
     /// A certificate of what `proof` proves to those who trust `trust`, in English and without a subject.
     pub const fn new(proof: &'c Proof, trust: &'c Trust) -> Self {
-        Self { proof, trust, language: Language::English, subject: None, is_undeliverable: false }
+        Self::of(Basis::Verdict(proof), trust)
+    }
+
+    /// A certificate of posting, for a mail that has no verdict yet.
+    pub const fn of_posting(posting: &'c PostingProof, trust: &'c Trust) -> Self {
+        Self::of(Basis::Posting(posting), trust)
+    }
+
+    const fn of(basis: Basis<'c>, trust: &'c Trust) -> Self {
+        Self {
+            basis,
+            trust,
+            language: Language::English,
+            texts: None,
+            time_zone: None,
+            subject: None,
+            posting: None,
+            opening: None,
+            events: &[],
+            authentication: None,
+            provider: None,
+            customer: None,
+            verification_page: None,
+            is_undeliverable: false,
+            describes_mail: false,
+            is_for_recipient: false,
+            is_to_be_sealed: false,
+        }
     }
 
     /// The same in another language.
@@ -107,15 +189,86 @@ impl<'c> Certificate<'c> {
         Self { is_undeliverable: true, ..self }
     }
 
+    /// Uses these texts instead of those of [`Certificate::language`].
+    #[must_use]
+    pub const fn texts(self, texts: &'c Texts) -> Self {
+        Self { texts: Some(texts), ..self }
+    }
+
+    /// Prints times in this zone instead of UTC.
+    #[must_use]
+    pub const fn time_zone(self, time_zone: &'c TimeZone) -> Self {
+        Self { time_zone: Some(time_zone), ..self }
+    }
+
+    /// Embeds the mail's proof of posting beside the proof of its verdict.
+    #[must_use]
+    pub const fn posting(self, posting: &'c PostingProof) -> Self {
+        Self { posting: Some(posting), ..self }
+    }
+
+    /// Embeds the mail's [opening]. **Whoever has the certificate can then read the mail.** It is left
+    /// out if the sealed mail inside opens.
+    #[must_use]
+    pub const fn opening(self, opening: &'c [u8]) -> Self {
+        Self { opening: Some(opening), ..self }
+    }
+
+    /// Prints Subject, Message-ID and attachments, if the certificate has the opening or a sealed mail that opens.
+    #[must_use]
+    pub const fn describe_mail(self) -> Self {
+        Self { describes_mail: true, ..self }
+    }
+
+    /// Makes the recipient's copy. Unless the mail was released, it has no sealed mail, opening, subject or description.
+    #[must_use]
+    pub const fn for_recipient(self) -> Self {
+        Self { is_for_recipient: true, ..self }
+    }
+
+    /// Prints the provider's time line, sorted by time. Of more than 60 events the middle ones are left out.
+    #[must_use]
+    pub const fn events(self, events: &'c [Event]) -> Self {
+        Self { events, ..self }
+    }
+
+    /// States how a recipient who signed was authenticated, unless the recipient's X.509 certificate does.
+    #[must_use]
+    pub const fn authentication(self, authentication: Method) -> Self {
+        Self { authentication: Some(authentication), ..self }
+    }
+
+    /// Names the provider that issues the certificate.
+    #[must_use]
+    pub const fn provider(self, provider: &'c Brand) -> Self {
+        Self { provider: Some(provider), ..self }
+    }
+
+    /// Names the provider's customer, who sent the mail. Its color takes precedence.
+    #[must_use]
+    pub const fn customer(self, customer: &'c Brand) -> Self {
+        Self { customer: Some(customer), ..self }
+    }
+
+    /// Prints the URL of a verification page, also as a QR code.
+    #[must_use]
+    pub const fn verification_page(self, url: &'c str) -> Self {
+        Self { verification_page: Some(url), ..self }
+    }
+
+    /// Makes the page mention the PAdES seal, which the caller must then apply.
+    #[must_use]
+    pub const fn to_be_sealed(self) -> Self {
+        Self { is_to_be_sealed: true, ..self }
+    }
+
     /// Writes the PDF with the proof inside, and without the mail.
     ///
     /// # Errors
     ///
-    /// [`Error::Proof`] if the proof does not hold, and [`Error::Fraud`].
+    /// If a proof or the opening is not valid; [`Error::Fraud`]; [`Error::TooLong`] for the opening.
     pub fn write(&self) -> Result<Vec<u8>, Error> {
-        self.check_claim()?;
-        let report = verify::verify(self.proof, self.trust)?;
-        write::document(&Facts::new(self, &report, false), &self.proof.to_bytes(), None)
+        write::document(self, Facts::gather(self, None)?)
     }
 
     /// The same with `sealed` inside, the sealed part of the mail from its first byte on
@@ -126,18 +279,8 @@ impl<'c> Certificate<'c> {
     ///
     /// Any [`Error`].
     pub fn write_with_mail(&self, mut sealed: impl Read + Seek) -> Result<Vec<u8>, Error> {
-        self.check_claim()?;
         let mut part = Vec::new();
         (&mut sealed).take(MAX_SEALED as u64 + 1).read_to_end(&mut part)?;
-        if part.len() > MAX_SEALED {
-            return Err(Error::TooLong);
-        }
-        let report =
-            verify::verify_with_mail(self.proof, self.trust, io::Cursor::new(part.as_slice()), io::sink())?;
-        write::document(&Facts::new(self, &report, true), &self.proof.to_bytes(), Some(part))
-    }
-
-    fn check_claim(&self) -> Result<(), Error> {
-        if self.proof.claim == Claim::Fraud { Err(Error::Fraud) } else { Ok(()) }
+        write::document(self, Facts::gather(self, Some(part))?)
     }
 }

@@ -1,27 +1,20 @@
-//! Takes proof and sealed mail out of a certificate again.
+//! Takes the embedded evidence out of a certificate again.
 //!
 //! The PDF is read by `lopdf`. What is embedded in it is known by its first bytes, since viewers rename, compress and move files when they
 //! save.
 
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
 use fairpost_proto::proof;
-use lopdf::{DecompressError, Dictionary, Document, LoadOptions, Object, ObjectId, Stream};
+use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
-use super::MAX_SEALED;
+use super::SELF_DESCRIBED;
+use super::load::{Budget, MAX_BYTES, MAX_OBJECTS, is_too_large};
 use crate::mail::walk::{self, Leaf, Taken, Visitor};
 use crate::mail::{self, MAGIC};
+use crate::opening;
 use crate::saved::Kind;
-
-/// The longest PDF that is read, in bytes; also how much may be embedded in it.
-const MAX_BYTES: usize = MAX_SEALED + (32 << 20);
-/// The most objects that a PDF may have.
-const MAX_OBJECTS: usize = 100_000;
-/// How long what describes the objects may get when it is decompressed, each stream and all of them.
-const MAX_STREAM: usize = 4 << 20;
-const MAX_STREAMS: usize = 64 << 20;
 
 /// Why no certificate is taken from a PDF.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +32,12 @@ pub enum ReadError {
          in there, take its files out with `pdfdetach -saveall`, and give the proof and --mail"
     )]
     TooLarge,
+    /// Parsing it takes far longer than any certificate.
+    #[error(
+        "the PDF takes far longer to read than any certificate. If one is in there, take its files out with `pdfdetach \
+         -saveall`, and give the proof and --mail"
+    )]
+    TooSlow,
     /// It opens with a password.
     #[error(
         "the PDF is protected with a password: open it in a PDF viewer, save it without one, and give that"
@@ -80,6 +79,10 @@ pub struct Contents {
     pub proof: Vec<u8>,
     /// The sealed part of the mail, if it is there.
     pub sealed: Option<Vec<u8>>,
+    /// The proof of posting beside a proof of a verdict. In a certificate of posting, it is [`Contents::proof`].
+    pub posting: Option<Vec<u8>>,
+    /// The [opening] of the mail's commitment.
+    pub opening: Option<Vec<u8>>,
 }
 
 /// Reads a certificate: the PDF itself, or a mail in which it came, however that was saved. None if there is no PDF.
@@ -87,19 +90,30 @@ pub struct Contents {
 /// # Errors
 ///
 /// Any [`ReadError`].
-pub fn read(mut input: impl Read) -> Result<Option<Contents>, ReadError> {
+pub fn read(input: impl Read) -> Result<Option<Contents>, ReadError> {
+    Ok(read_with_pdf(input)?.map(|(contents, _)| contents))
+}
+
+/// The same, and also returns the PDF itself, whose seal can then be verified.
+///
+/// # Errors
+///
+/// Any [`ReadError`].
+pub fn read_with_pdf(mut input: impl Read) -> Result<Option<(Contents, Vec<u8>)>, ReadError> {
     let mut head = Vec::new();
     input.by_ref().take(1024).read_to_end(&mut head)?;
     let input = head.as_slice().chain(input);
+    let mut search = Search { found: BTreeMap::new(), problem: None, budget: Budget::new() };
     if is_pdf(&head) {
-        return take_out(input).map(Some);
+        return take_out(input, &mut search.budget).map(Some);
     }
-    let mut search = Search::default();
     walk::walk(input, &mut search)?;
-    match (search.found.pop_first(), search.found.len()) {
-        (Some(contents), 0) => Ok(Some(contents)),
-        (Some(_), others) => Err(ReadError::Several { found: others + 1 }),
-        (None, _) => search.problem.map_or(Ok(None), Err),
+    match (search.found.pop_first(), search.found.len(), search.problem) {
+        // The PDFs that were not read may be certificates too.
+        (.., Some(ReadError::TooSlow)) => Err(ReadError::TooSlow),
+        (Some(found), 0, _) => Ok(Some(found)),
+        (Some(_), others, _) => Err(ReadError::Several { found: others + 1 }),
+        (None, _, problem) => problem.map_or(Ok(None), Err),
     }
 }
 
@@ -108,11 +122,12 @@ fn is_pdf(head: &[u8]) -> bool {
 }
 
 /// Looks for certificates among a mail's attachments.
-#[derive(Default)]
 struct Search {
-    found: BTreeSet<Contents>,
+    /// Each with its PDF.
+    found: BTreeMap<Contents, Vec<u8>>,
     /// Why there is none in a PDF.
     problem: Option<ReadError>,
+    budget: Budget,
 }
 
 impl Visitor for Search {
@@ -120,9 +135,13 @@ impl Visitor for Search {
         if !is_pdf(&leaf.head) {
             return Ok(Taken::Nothing);
         }
-        match take_out(content) {
-            Ok(contents) => drop(self.found.insert(contents)),
+        if matches!(self.problem, Some(ReadError::TooSlow)) {
+            return Ok(Taken::All);
+        }
+        match take_out(content, &mut self.budget) {
+            Ok((contents, pdf)) => drop(self.found.insert(contents, pdf)),
             Err(ReadError::Io(error)) => return Err(error.into()),
+            Err(ReadError::TooSlow) => self.problem = Some(ReadError::TooSlow),
             // A mail may have other documents beside the certificate.
             Err(problem) => drop(self.problem.get_or_insert(problem)),
         }
@@ -130,22 +149,26 @@ impl Visitor for Search {
     }
 }
 
-/// What is embedded in a PDF.
-fn take_out(input: impl Read) -> Result<Contents, ReadError> {
+/// What is embedded in a PDF, and the PDF.
+fn take_out(input: impl Read, budget: &mut Budget) -> Result<(Contents, Vec<u8>), ReadError> {
     let mut bytes = Vec::new();
     input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > MAX_BYTES {
         return Err(ReadError::TooLarge);
     }
-    match take_out_of(&load(&bytes, false)?) {
-        // The table of its objects may be wrong although it can be read. Then they are searched for.
-        Err(ReadError::NoCertificate | ReadError::Damaged) => take_out_of(&load(&bytes, true)?),
-        taken => taken,
-    }
+    budget.run(bytes.len(), move |loader| {
+        let contents = match take_out_of(&loader.load(&bytes, false)?) {
+            // The table of its objects may be wrong although it can be read. Then they are searched for.
+            Err(ReadError::NoCertificate | ReadError::Damaged) => take_out_of(&loader.load(&bytes, true)?),
+            taken => taken,
+        };
+        Ok((contents?, bytes))
+    })
 }
 
 fn take_out_of(document: &Document) -> Result<Contents, ReadError> {
-    let (mut proofs, mut parts, mut room) = (BTreeSet::new(), BTreeSet::new(), MAX_BYTES);
+    let [mut proofs, mut postings, mut parts, mut openings] = [const { BTreeSet::new() }; 4];
+    let mut room = MAX_BYTES;
     let files = embedded_files(document);
     for file in files.iter().flatten() {
         let content = match file.get_plain_content_with_limit(room) {
@@ -154,16 +177,28 @@ fn take_out_of(document: &Document) -> Result<Contents, ReadError> {
             Err(_) => return Err(ReadError::Damaged),
         };
         room -= content.len();
-        if content.len() <= proof::MAX_BYTES && Kind::of(&content) == Some(Kind::Proof) {
+        let is_proof =
+            |bytes: &&[u8]| bytes.len() <= proof::MAX_BYTES && Kind::of(bytes) == Some(Kind::Proof);
+        if is_proof(&content.as_slice()) {
             proofs.insert(content);
+        } else if let Some(posting) = content.strip_prefix(SELF_DESCRIBED).filter(is_proof) {
+            postings.insert(posting.to_vec());
         } else if content.starts_with(MAGIC) {
             parts.insert(content);
+        } else if content.starts_with(opening::MAGIC) {
+            openings.insert(content);
         }
     }
-    match (proofs.pop_first(), proofs.len().max(parts.len().saturating_sub(1))) {
+    let most = proofs.len().max(postings.len()).max(parts.len()).max(openings.len());
+    match (proofs.pop_first(), most.saturating_sub(1)) {
         // The one that is missing may be the mail: the proof alone would be judged as if there never was one.
         _ if files.iter().any(Option::is_none) => Err(ReadError::Damaged),
-        (Some(proof), 0) => Ok(Contents { proof, sealed: parts.pop_first() }),
+        (Some(proof), 0) => Ok(Contents {
+            proof,
+            sealed: parts.pop_first(),
+            posting: postings.pop_first(),
+            opening: openings.pop_first(),
+        }),
         (Some(_), others) => Err(ReadError::Several { found: others + 1 }),
         (None, _) => Err(ReadError::NoCertificate),
     }
@@ -194,60 +229,4 @@ fn find_files(document: &Document, object: &Object, ids: &mut BTreeSet<ObjectId>
         Object::Stream(stream) => within(&stream.dict, ids),
         _ => {}
     }
-}
-
-/// Reads the document's objects. `rebuild` searches for them, whatever the document says of where they are.
-fn load(bytes: &[u8], rebuild: bool) -> Result<Document, ReadError> {
-    let options = LoadOptions {
-        filter: Some(admit),
-        max_decompressed_size: Some(MAX_STREAM),
-        force_reconstruct: rebuild,
-        ..LoadOptions::default()
-    };
-    ROOM.set(Room { objects: MAX_OBJECTS, bytes: MAX_STREAMS });
-    let document = Document::load_mem_with_options(bytes, options);
-    let room = ROOM.get();
-    match document {
-        _ if room.objects == 0 || room.bytes == 0 => Err(ReadError::TooLarge),
-        Ok(document) if document.is_encrypted() => Err(ReadError::Password),
-        Ok(document) => Ok(document),
-        Err(lopdf::Error::InvalidPassword) => Err(ReadError::Password),
-        Err(error) if is_too_large(&error) => Err(ReadError::TooLarge),
-        Err(_) => Err(ReadError::Damaged),
-    }
-}
-
-const fn is_too_large(error: &lopdf::Error) -> bool {
-    matches!(error, lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. }))
-}
-
-/// What a document that is being loaded may still bring.
-#[derive(Clone, Copy)]
-struct Room {
-    objects: usize,
-    /// In streams of objects, decompressed.
-    bytes: usize,
-}
-
-thread_local! {
-    /// `lopdf` takes a function for its filter, which can hold nothing, and calls it on the thread that loads.
-    static ROOM: Cell<Room> = const { Cell::new(Room { objects: 0, bytes: 0 }) };
-}
-
-/// Lets objects in as long as there is room. Without this, thousands of streams could each be unpacked to [`MAX_STREAM`].
-fn admit(id: ObjectId, object: &mut Object) -> Option<(ObjectId, Object)> {
-    let mut room = ROOM.get();
-    room.objects = room.objects.saturating_sub(1);
-    if let Object::Stream(stream) = object
-        && stream.dict.has_type(b"ObjStm")
-    {
-        let length = match stream.get_plain_content_with_limit(room.bytes) {
-            Ok(content) => content.len(),
-            Err(error) if is_too_large(&error) => room.bytes,
-            Err(_) => 0,
-        };
-        room.bytes -= length;
-    }
-    ROOM.set(room);
-    (room.objects > 0 && room.bytes > 0).then(|| (id, object.clone()))
 }

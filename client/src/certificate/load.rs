@@ -1,0 +1,137 @@
+//! Loads an untrusted PDF with `lopdf`, within limits on memory and time.
+//!
+//! A crafted file can make `lopdf` parse the same bytes any number of times, and it has no limit of its own for that.
+//! So it runs on a separate thread, which is abandoned when its time is over and stops at its next object.
+
+use std::cell::Cell;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use lopdf::{DecompressError, Document, LoadOptions, Object, ObjectId};
+use rustix::time::{ClockId, clock_gettime};
+
+use super::{MAX_SEALED, ReadError};
+
+/// The longest PDF that is read, in bytes; also how much may be embedded in it.
+pub(crate) const MAX_BYTES: usize = MAX_SEALED + (32 << 20);
+/// The most objects that a PDF may have.
+pub(super) const MAX_OBJECTS: usize = 100_000;
+/// How long what describes the objects may get when it is decompressed, each stream and all of them.
+const MAX_STREAM: usize = 4 << 20;
+const MAX_STREAMS: usize = 64 << 20;
+
+/// The processor time that is left for the PDFs of one input.
+pub(crate) struct Budget(Duration);
+
+impl Budget {
+    pub(crate) const fn new() -> Self {
+        Self(Duration::from_millis(800))
+    }
+
+    /// Runs `work` on a PDF of `bytes` bytes, for which it gets 10 ms more per MiB.
+    pub(crate) fn run<T: Send + 'static>(
+        &mut self,
+        bytes: usize,
+        work: impl FnOnce(Loader) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let allowed = self.0 + Duration::from_micros(bytes as u64 / 100);
+        let (sender, receiver) = mpsc::channel();
+        let (started, processor) = (Instant::now(), processor_time(ClockId::ProcessCPUTime));
+        thread::Builder::new().stack_size(8 << 20).spawn(move || {
+            let result = work(Loader { allowed });
+            drop(sender.send((result, processor_time(ClockId::ThreadCPUTime))));
+        })?;
+        loop {
+            match receiver.recv_timeout(Duration::from_millis(20)) {
+                Ok((result, used)) => {
+                    self.0 = allowed.saturating_sub(used);
+                    return result;
+                }
+                Err(RecvTimeoutError::Disconnected) if started.elapsed() < allowed => {
+                    return Err(ReadError::Damaged);
+                }
+                Err(RecvTimeoutError::Disconnected) => return Err(ReadError::TooSlow),
+                // Waiting for a processor on a busy machine is not the file's fault.
+                Err(RecvTimeoutError::Timeout) => {
+                    let used = processor_time(ClockId::ProcessCPUTime).saturating_sub(processor);
+                    if used.min(started.elapsed()) > allowed {
+                        return Err(ReadError::TooSlow);
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn processor_time(clock: ClockId) -> Duration {
+    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
+}
+
+/// Loads documents on the thread of [`Budget::run`].
+pub(crate) struct Loader {
+    allowed: Duration,
+}
+
+impl Loader {
+    /// Reads the document's objects. `rebuild` searches for them, whatever the document says of where they are.
+    pub(crate) fn load(&self, bytes: &[u8], rebuild: bool) -> Result<Document, ReadError> {
+        let options = LoadOptions {
+            filter: Some(admit),
+            max_decompressed_size: Some(MAX_STREAM),
+            force_reconstruct: rebuild,
+            ..LoadOptions::default()
+        };
+        ROOM.set(Room { objects: MAX_OBJECTS, bytes: MAX_STREAMS + bytes.len(), time: self.allowed });
+        let document = Document::load_mem_with_options(bytes, options);
+        let room = ROOM.get();
+        match document {
+            _ if room.objects == 0 || room.bytes == 0 => Err(ReadError::TooLarge),
+            Ok(document) if document.is_encrypted() => Err(ReadError::Password),
+            Ok(document) => Ok(document),
+            Err(lopdf::Error::InvalidPassword) => Err(ReadError::Password),
+            Err(error) if is_too_large(&error) => Err(ReadError::TooLarge),
+            Err(_) => Err(ReadError::Damaged),
+        }
+    }
+}
+
+pub(super) const fn is_too_large(error: &lopdf::Error) -> bool {
+    matches!(error, lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. }))
+}
+
+/// What a document that is being loaded may still bring.
+#[derive(Clone, Copy)]
+struct Room {
+    objects: usize,
+    /// In streams; those of objects count decompressed.
+    bytes: usize,
+    /// The processor time of this thread at which it stops.
+    time: Duration,
+}
+
+thread_local! {
+    /// `lopdf` takes a function for its filter, which can hold nothing, and calls it on the thread that loads.
+    static ROOM: Cell<Room> = const { Cell::new(Room { objects: 0, bytes: 0, time: Duration::ZERO }) };
+}
+
+/// Lets objects in as long as there is room. Without this, thousands of streams could each be unpacked to [`MAX_STREAM`].
+fn admit(id: ObjectId, object: &mut Object) -> Option<(ObjectId, Object)> {
+    let mut room = ROOM.get();
+    if cfg!(panic = "unwind") && processor_time(ClockId::ThreadCPUTime) > room.time {
+        // The only way out of `lopdf`. It prints nothing.
+        std::panic::resume_unwind(Box::new(()));
+    }
+    room.objects = room.objects.saturating_sub(1);
+    if let Object::Stream(stream) = object {
+        let length =
+            match stream.dict.has_type(b"ObjStm").then(|| stream.get_plain_content_with_limit(room.bytes)) {
+                Some(Ok(content)) => content.len(),
+                Some(Err(error)) if is_too_large(&error) => room.bytes,
+                _ => stream.content.len(),
+            };
+        room.bytes = room.bytes.saturating_sub(length);
+    }
+    ROOM.set(room);
+    (room.objects > 0 && room.bytes > 0).then(|| (id, object.clone()))
+}

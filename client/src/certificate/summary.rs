@@ -1,0 +1,78 @@
+//! What a certificate shows of a mail's content: subject, Message-ID and attachments.
+
+use std::borrow::Cow;
+
+use fairpost_proto::ids::Digest;
+use mail_parser::decoders::base64::base64_decode;
+use mail_parser::decoders::quoted_printable::quoted_printable_decode;
+use mail_parser::{Encoding, MessageParser, MessagePart, MimeHeaders as _, PartType};
+
+/// The most attachments that are listed one by one.
+const MAX_LISTED: usize = 100;
+
+#[derive(Default)]
+pub(super) struct Summary {
+    pub(super) subject: Option<String>,
+    pub(super) message_id: Option<String>,
+    pub(super) attachments: Vec<Attachment>,
+    /// How many attachments are not listed.
+    pub(super) omitted: usize,
+}
+
+pub(super) struct Attachment {
+    pub(super) name: Option<String>,
+    pub(super) bytes: usize,
+    pub(super) sha256: Digest,
+}
+
+impl Summary {
+    /// None if `mail` has no header: anything can be sealed.
+    pub(super) fn of(mail: &[u8]) -> Option<Self> {
+        let mail = mail.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(mail);
+        let message = MessageParser::default().parse(mail)?;
+        // The parser counts a named text part without a disposition as a body.
+        let is_attached = |(place, part): &(u32, &MessagePart<'_>)| {
+            !part.is_multipart()
+                && (message.attachments.binary_search(place).is_ok() || part.attachment_name().is_some())
+        };
+        let mut parts = (0..).zip(&message.parts).filter(is_attached);
+        let summary = Self {
+            subject: message.subject().map(str::to_owned),
+            message_id: message.message_id().map(|id| format!("<{id}>")),
+            attachments: parts
+                .by_ref()
+                .take(MAX_LISTED)
+                .map(|(_, part)| Attachment::of(part, mail))
+                .collect(),
+            omitted: parts.count(),
+        };
+        // Dropping deeply nested messages recursively would overflow the stack.
+        let mut nested = vec![message];
+        while let Some(message) = nested.pop() {
+            nested.extend(message.parts.into_iter().filter_map(|part| match part.body {
+                PartType::Message(inner) => Some(inner),
+                _ => None,
+            }));
+        }
+        Some(summary)
+    }
+}
+
+impl Attachment {
+    /// The parser converts texts to UTF-8, so the bytes that a mail program saves are decoded here.
+    fn of(part: &MessagePart<'_>, mail: &[u8]) -> Self {
+        let raw =
+            mail.get(part.raw_body_offset() as usize..part.raw_end_offset() as usize).unwrap_or_default();
+        let decoded = match part.encoding {
+            Encoding::Base64 => base64_decode(raw),
+            Encoding::QuotedPrintable => quoted_printable_decode(raw),
+            Encoding::None => None,
+        };
+        let content = decoded.map_or(Cow::Borrowed(raw), Cow::Owned);
+        Self {
+            name: part.attachment_name().map(str::to_owned),
+            bytes: content.len(),
+            sha256: Digest::of(&content),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+### The delivery certificate, in English.
+
+certificate-title = Certificate for a certified e-mail
+certificate-issued-for = Sent through { $provider } for { $customer }
+certificate-recipient-copy = Recipient's copy
+certificate-page = Page { $page } of { $pages }
+
+## Outcomes: heading, sentence, and the label of the recorded time
+
+certificate-posted-heading = Posted
+certificate-posted = { $from } posted this mail to { $to }. This certificate does not say what became of it.
+certificate-posted-time = Posted no later than
+certificate-released-heading = Delivered
+certificate-released = { $to } accepted this mail from { $from } before the deadline, and signed a receipt for it.
+certificate-released-time = Accepted
+certificate-refused-heading = Refused
+certificate-refused = { $to } declined this mail from { $from }, and signed that. Nobody can ever open the sealed mail.
+certificate-refused-time = Refused
+certificate-expired-heading = Not accepted in time
+certificate-expired =
+    No acceptance of this mail from { $from } to { $to } was recorded before the deadline. Nobody can ever open the
+    sealed mail.
+certificate-expired-time = Expired
+certificate-withdrawn-heading = Withdrawn
+certificate-withdrawn =
+    This mail from { $from } to { $to } was withdrawn before it was accepted. Nobody can ever open the sealed mail.
+certificate-withdrawn-time = Withdrawn
+certificate-undeliverable-heading = Withdrawn as undeliverable
+certificate-undeliverable =
+    The sender's provider withdrew this mail from { $from } to { $to } because it could not be delivered. Nobody can
+    ever open the sealed mail.
+certificate-undeliverable-time = Withdrawn
+
+## What the cluster proves
+
+certificate-proved = Proved by the cluster
+certificate-from = From
+certificate-to = To
+certificate-deadline = Deadline
+certificate-created = Sealed
+certificate-created-value = { $time } (by the sender's clock)
+certificate-recipient = Recipient identified by
+certificate-sender = Sender identified by
+certificate-certified = { $authority }, which certified the signing key for { $address }
+certificate-nobody = nobody: the recipient signed nothing
+certificate-decided-by = Decided by
+certificate-confirmed-by = Confirmed by
+certificate-servers = { $names }: { $count } of the { $members } independent servers of “{ $cluster }”
+certificate-exchange = Exchange
+certificate-cluster = Cluster
+certificate-times-utc = All times are in UTC. Local clocks may differ from it by hours.
+certificate-times-local = All times are in the time zone { $zone }.
+
+## The content
+
+certificate-content = The mail that the sender signed
+certificate-subject = Subject
+certificate-message-id = Message-ID
+certificate-attachment = Attachment
+certificate-attachment-value = { $name } ({ $bytes } bytes)
+certificate-unnamed = without a name
+certificate-attachments = Attachments
+certificate-no-attachments = none
+certificate-more-attachments = { $count } more, which are not listed here
+
+## The provider's word
+
+certificate-stated = Stated by the provider, not proved by the cluster
+certificate-stated-subject = (as the sender states it; not proved) { $subject }
+certificate-event-proved = { $event } (proved above)
+certificate-event-submitted = Received from the sender
+certificate-event-invitation-sent = Invitation handed to the mail server
+certificate-event-invitation-bounced = Invitation bounced
+certificate-event-invitation-delayed = Invitation delayed
+certificate-event-authenticated = Recipient authenticated
+certificate-event-reminder-sent = Reminder sent
+certificate-event-code-sent = Code sent by e-mail
+certificate-event-sms-code-sent = Code sent by SMS
+certificate-more-events = { $count } more events are not listed here
+certificate-authenticated = Recipient authenticated by
+certificate-method-email-code = the link in the invitation, and a code sent to the same mailbox
+certificate-method-passphrase = access to the mailbox, and a passphrase from the sender
+certificate-method-sms-code = access to the mailbox, and a code sent by SMS
+certificate-method-openid-connect = access to the mailbox, and a login with OpenID Connect
+certificate-verified-name = Verified name
+
+## Limits
+
+certificate-not-proved = What it does not prove
+certificate-not-read = that anybody has read the mail, or agrees with it
+certificate-not-known = that the recipient knew what the mail says: nobody could open it
+certificate-not-who =
+    who sat at the recipient's computer: the authority above vouches that the signing key belongs to the address
+certificate-not-sent = that the mail was sent, or that it arrived
+certificate-not-arrived = that the mail arrived in the recipient's mailbox
+certificate-not-why = who withdrew the mail, and why: that is the provider's statement
+certificate-not-opened =
+    that the sealed mail would have opened to this content: the opening proves only that the sender committed to it
+
+## Embedded files
+
+certificate-inside = What is inside
+certificate-attached = Attached to this file: { $files }.
+certificate-file-proof = the proof
+certificate-file-posting = the proof of posting
+certificate-file-mail = the sealed mail
+certificate-file-opening = the mail with the opening of its commitment
+certificate-mail-absent = The mail is not inside.
+certificate-mail-readable = Whoever has this file can read the mail.
+certificate-mail-locked = This file does not open the mail.
+certificate-mail-pending = Do not give it to the recipient, who could then read the mail without accepting it.
+
+## Verification
+
+certificate-check = How to check it
+certificate-unsealed =
+    This page only sums up, and anybody could print one like it. What counts is the proof inside this file.
+certificate-sealed =
+    This file carries its issuer's electronic seal, which PDF readers show. The seal is the issuer's word; the proof
+    inside does not depend on it. A printout has neither.
+certificate-check-page = Drop this file on the Fairpost verification page, which uploads nothing:
+certificate-check-command =
+    Anybody can check the proof without a network, with the Fairpost verification page (verify.html) or the free program
+    fairpost:
+certificate-check-trust =
+    The file cluster.trust says which servers are meant. Get it from their operators, or from somebody else whom you
+    trust: not from whoever gave you this certificate.
+certificate-help = Help
+
+## Dates. The lists begin with Monday and January
+
+certificate-moment = { $weekday }, { $day } { $month } { $year }, { $time } { $zone }
+certificate-weekdays = Monday Tuesday Wednesday Thursday Friday Saturday Sunday
+certificate-months = January February March April May June July August September October November December

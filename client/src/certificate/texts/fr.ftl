@@ -1,0 +1,136 @@
+### The delivery certificate, in French. Machine-written; no native speaker has read it.
+
+certificate-title = Attestation d'un e-mail recommandé
+certificate-issued-for = Envoyé par { $provider } pour { $customer }
+certificate-recipient-copy = Exemplaire du destinataire
+certificate-page = Page { $page } sur { $pages }
+
+## Outcomes: heading, sentence, and the label of the recorded time
+
+certificate-posted-heading = Déposé
+certificate-posted = { $from } a déposé cet e-mail pour { $to }. Cette attestation n'en indique pas l'issue.
+certificate-posted-time = Déposé au plus tard le
+certificate-released-heading = Remis
+certificate-released = { $to } a accepté cet e-mail de { $from } avant l'échéance et a signé un accusé de réception.
+certificate-released-time = Accepté
+certificate-refused-heading = Refusé
+certificate-refused =
+    { $to } a refusé cet e-mail de { $from } et a signé ce refus. Personne ne pourra ouvrir l'e-mail scellé.
+certificate-refused-time = Refusé
+certificate-expired-heading = Non accepté dans le délai
+certificate-expired =
+    Aucune acceptation de cet e-mail de { $from } à { $to } n'a été enregistrée avant l'échéance. Personne ne pourra
+    ouvrir l'e-mail scellé.
+certificate-expired-time = Expiré
+certificate-withdrawn-heading = Retiré
+certificate-withdrawn =
+    Cet e-mail de { $from } à { $to } a été retiré avant d'être accepté. Personne ne pourra ouvrir l'e-mail scellé.
+certificate-withdrawn-time = Retiré
+certificate-undeliverable-heading = Retiré car non distribuable
+certificate-undeliverable =
+    Le prestataire de l'expéditeur a retiré cet e-mail de { $from } à { $to }, car il n'a pas pu être distribué.
+    Personne ne pourra ouvrir l'e-mail scellé.
+certificate-undeliverable-time = Retiré
+
+## What the cluster proves
+
+certificate-proved = Prouvé par le cluster
+certificate-from = De
+certificate-to = À
+certificate-deadline = Échéance
+certificate-created = Scellé
+certificate-created-value = { $time } (selon l'horloge de l'expéditeur)
+certificate-recipient = Destinataire identifié par
+certificate-sender = Expéditeur identifié par
+certificate-certified = { $authority }, qui a certifié la clé de signature de { $address }
+certificate-nobody = personne : le destinataire n'a rien signé
+certificate-decided-by = Décidé par
+certificate-confirmed-by = Confirmé par
+certificate-servers = { $names } : { $count } des { $members } serveurs indépendants de « { $cluster } »
+certificate-exchange = Échange
+certificate-cluster = Cluster
+certificate-times-utc = Toutes les heures sont en UTC. L'heure locale peut en différer.
+certificate-times-local = Toutes les heures sont dans le fuseau horaire { $zone }.
+
+## The content
+
+certificate-content = L'e-mail signé par l'expéditeur
+certificate-subject = Objet
+certificate-message-id = Message-ID
+certificate-attachment = Pièce jointe
+certificate-attachment-value = { $name } ({ $bytes } octets)
+certificate-unnamed = sans nom
+certificate-attachments = Pièces jointes
+certificate-no-attachments = aucune
+certificate-more-attachments = { $count } autres, non énumérées ici
+
+## The provider's word
+
+certificate-stated = Déclaré par le prestataire, non prouvé par le cluster
+certificate-stated-subject = (selon l'expéditeur ; non prouvé) { $subject }
+certificate-event-proved = { $event } (prouvé ci-dessus)
+certificate-event-submitted = Reçu de l'expéditeur
+certificate-event-invitation-sent = Invitation remise au serveur de messagerie
+certificate-event-invitation-bounced = Invitation rejetée
+certificate-event-invitation-delayed = Invitation retardée
+certificate-event-authenticated = Destinataire authentifié
+certificate-event-reminder-sent = Rappel envoyé
+certificate-event-code-sent = Code envoyé par e-mail
+certificate-event-sms-code-sent = Code envoyé par SMS
+certificate-more-events = { $count } autres événements ne figurent pas ici
+certificate-authenticated = Destinataire authentifié par
+certificate-method-email-code = le lien de l'invitation et un code envoyé à la même boîte
+certificate-method-passphrase = l'accès à la boîte et une phrase secrète de l'expéditeur
+certificate-method-sms-code = l'accès à la boîte et un code envoyé par SMS
+certificate-method-openid-connect = l'accès à la boîte et une connexion OpenID Connect
+certificate-verified-name = Nom vérifié
+
+## Limits
+
+certificate-not-proved = Ce qu'elle ne prouve pas
+certificate-not-read = que quelqu'un a lu l'e-mail ou en approuve le contenu
+certificate-not-known = que le destinataire en connaissait le contenu : personne ne pouvait l'ouvrir
+certificate-not-who =
+    qui était devant l'ordinateur du destinataire : l'autorité ci-dessus garantit que la clé de signature appartient à
+    l'adresse
+certificate-not-sent = que l'e-mail a été envoyé ou qu'il est arrivé
+certificate-not-arrived = que l'e-mail est arrivé dans la boîte du destinataire
+certificate-not-why = qui a retiré l'e-mail et pourquoi : c'est une déclaration du prestataire
+certificate-not-opened =
+    que l'e-mail scellé aurait révélé ce contenu : l'ouverture prouve seulement que l'expéditeur s'y est engagé
+
+## Embedded files
+
+certificate-inside = Ce qu'elle contient
+certificate-attached = Joints à ce fichier : { $files }.
+certificate-file-proof = la preuve
+certificate-file-posting = la preuve de dépôt
+certificate-file-mail = l'e-mail scellé
+certificate-file-opening = l'e-mail avec l'ouverture de son engagement
+certificate-mail-absent = L'e-mail n'y figure pas.
+certificate-mail-readable = Quiconque détient ce fichier peut lire l'e-mail.
+certificate-mail-locked = Ce fichier n'ouvre pas l'e-mail.
+certificate-mail-pending = Ne le remettez pas au destinataire, qui pourrait lire l'e-mail sans l'accepter.
+
+## Verification
+
+certificate-check = Comment la vérifier
+certificate-unsealed =
+    Cette page n'est qu'un résumé, que n'importe qui pourrait imprimer. Seule compte la preuve contenue dans ce fichier.
+certificate-sealed =
+    Ce fichier porte le cachet électronique de son émetteur, qu'affichent les lecteurs PDF. Le cachet est la parole de
+    l'émetteur ; la preuve n'en dépend pas. Une impression ne contient ni l'un ni l'autre.
+certificate-check-page = Déposez ce fichier sur la page de vérification Fairpost, qui ne téléverse rien :
+certificate-check-command =
+    Chacun peut vérifier la preuve hors ligne, avec la page de vérification Fairpost (verify.html) ou le logiciel libre
+    fairpost :
+certificate-check-trust =
+    Le fichier cluster.trust désigne les serveurs. Obtenez-le de leurs exploitants ou d'un tiers de confiance, et non de
+    la personne qui vous a remis cette attestation.
+certificate-help = Assistance
+
+## Dates. The lists begin with Monday and January
+
+certificate-moment = { $weekday } { $day } { $month } { $year }, { $time } { $zone }
+certificate-weekdays = lundi mardi mercredi jeudi vendredi samedi dimanche
+certificate-months = janvier février mars avril mai juin juillet août septembre octobre novembre décembre

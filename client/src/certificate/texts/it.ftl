@@ -1,0 +1,139 @@
+### The delivery certificate, in Italian.
+
+certificate-title = Certificato di una e-mail raccomandata
+certificate-issued-for = Inviata tramite { $provider } per { $customer }
+certificate-recipient-copy = Copia per il destinatario
+certificate-page = Pagina { $page } di { $pages }
+
+## Outcomes: heading, sentence, and the label of the recorded time
+
+certificate-posted-heading = Depositata
+certificate-posted = { $from } ha depositato questa e-mail per { $to }. Questo certificato non ne indica l'esito.
+certificate-posted-time = Depositata entro
+certificate-released-heading = Consegnata
+certificate-released = { $to } ha accettato questa e-mail di { $from } prima della scadenza e ne ha firmato la ricevuta.
+certificate-released-time = Accettata
+certificate-refused-heading = Rifiutata
+certificate-refused =
+    { $to } ha rifiutato questa e-mail di { $from } e lo ha firmato. Nessuno potrà mai aprire l'e-mail sigillata.
+certificate-refused-time = Rifiutata
+certificate-expired-heading = Non accettata in tempo
+certificate-expired =
+    Prima della scadenza non è stata registrata alcuna accettazione di questa e-mail di { $from } a { $to }. Nessuno
+    potrà mai aprire l'e-mail sigillata.
+certificate-expired-time = Scaduta
+certificate-withdrawn-heading = Ritirata
+certificate-withdrawn =
+    Questa e-mail da { $from } a { $to } è stata ritirata prima che fosse accettata. Nessuno potrà mai aprire l'e-mail
+    sigillata.
+certificate-withdrawn-time = Ritirata
+certificate-undeliverable-heading = Ritirata perché non recapitabile
+certificate-undeliverable =
+    Il fornitore del mittente ha ritirato questa e-mail da { $from } a { $to } perché non è stato possibile consegnarla.
+    Nessuno potrà mai aprire l'e-mail sigillata.
+certificate-undeliverable-time = Ritirata
+
+## What the cluster proves
+
+certificate-proved = Provato dal cluster
+certificate-from = Da
+certificate-to = A
+certificate-deadline = Scadenza
+certificate-created = Sigillata
+certificate-created-value = { $time } (secondo l'orologio del mittente)
+certificate-recipient = Destinatario identificato da
+certificate-sender = Mittente identificato da
+certificate-certified = { $authority }, che ha certificato la chiave di firma per { $address }
+certificate-nobody = nessuno: il destinatario non ha firmato nulla
+certificate-decided-by = Deciso da
+certificate-confirmed-by = Confermato da
+certificate-servers = { $names }: { $count } dei { $members } server indipendenti di «{ $cluster }»
+certificate-exchange = Scambio
+certificate-cluster = Cluster
+certificate-times-utc = Tutti gli orari sono in UTC. In Italia è un'ora più tardi, d'estate due.
+certificate-times-local = Tutti gli orari sono nel fuso orario { $zone }.
+
+## The content
+
+certificate-content = L'e-mail firmata dal mittente
+certificate-subject = Oggetto
+certificate-message-id = Message-ID
+certificate-attachment = Allegato
+certificate-attachment-value = { $name } ({ $bytes } byte)
+certificate-unnamed = senza nome
+certificate-attachments = Allegati
+certificate-no-attachments = nessuno
+certificate-more-attachments = altri { $count }, non elencati qui
+
+## The provider's word
+
+certificate-stated = Dichiarato dal fornitore, non provato dal cluster
+certificate-stated-subject = (secondo il mittente; non provato) { $subject }
+certificate-event-proved = { $event } (provato sopra)
+certificate-event-submitted = Ricevuta dal mittente
+certificate-event-invitation-sent = Invito consegnato al server di posta
+certificate-event-invitation-bounced = Invito respinto
+certificate-event-invitation-delayed = Invito in ritardo
+certificate-event-authenticated = Destinatario autenticato
+certificate-event-reminder-sent = Promemoria inviato
+certificate-event-code-sent = Codice inviato per e-mail
+certificate-event-sms-code-sent = Codice inviato per SMS
+certificate-more-events = Altri { $count } eventi non sono elencati qui
+certificate-authenticated = Destinatario autenticato con
+certificate-method-email-code = il link nell'invito e un codice inviato alla stessa casella
+certificate-method-passphrase = l'accesso alla casella e una passphrase del mittente
+certificate-method-sms-code = l'accesso alla casella e un codice inviato per SMS
+certificate-method-openid-connect = l'accesso alla casella e un login con OpenID Connect
+certificate-verified-name = Nome verificato
+
+## Limits
+
+certificate-not-proved = Che cosa non prova
+certificate-not-read = che qualcuno abbia letto l'e-mail o ne condivida il contenuto
+certificate-not-known = che il destinatario conoscesse il contenuto: nessuno poteva aprire l'e-mail
+certificate-not-who =
+    chi fosse al computer del destinatario: l'autorità indicata sopra garantisce che la chiave di firma appartiene
+    all'indirizzo
+certificate-not-sent = che l'e-mail sia stata spedita o sia arrivata
+certificate-not-arrived = che l'e-mail sia arrivata nella casella del destinatario
+certificate-not-why = chi abbia ritirato l'e-mail e perché: è una dichiarazione del fornitore
+certificate-not-opened =
+    che l'e-mail sigillata, una volta aperta, avrebbe avuto questo contenuto: l'apertura prova solo che il mittente vi
+    si è vincolato
+
+## Embedded files
+
+certificate-inside = Che cosa contiene
+certificate-attached = Allegati a questo file: { $files }.
+certificate-file-proof = la prova
+certificate-file-posting = la prova di deposito
+certificate-file-mail = l'e-mail sigillata
+certificate-file-opening = l'e-mail con l'apertura del suo impegno
+certificate-mail-absent = L'e-mail non è inclusa.
+certificate-mail-readable = Chi ha questo file può leggere l'e-mail.
+certificate-mail-locked = Il file non apre l'e-mail.
+certificate-mail-pending = Non va dato al destinatario, che potrebbe leggere l'e-mail senza accettarla.
+
+## Verification
+
+certificate-check = Come verificarlo
+certificate-unsealed =
+    Questa pagina è solo un riassunto, e chiunque potrebbe stamparne una simile. Conta la prova contenuta in questo
+    file.
+certificate-sealed =
+    Questo file reca il sigillo elettronico dell'emittente, visibile nei lettori PDF. Il sigillo è la parola
+    dell'emittente; la prova contenuta non ne dipende. Una stampa non ha né l'uno né l'altra.
+certificate-check-page = Trascini questo file sulla pagina di verifica Fairpost, che non carica nulla in rete:
+certificate-check-command =
+    Chiunque può verificare la prova senza rete, con la pagina di verifica Fairpost (verify.html) o il programma libero
+    fairpost:
+certificate-check-trust =
+    Il file cluster.trust dice di quali server si tratta. Lo si chiede ai loro gestori o a un'altra persona di fiducia:
+    non a chi ha consegnato questo certificato.
+certificate-help = Assistenza
+
+## Dates. The lists begin with Monday and January
+
+certificate-moment = { $weekday } { $day } { $month } { $year }, ore { $time } { $zone }
+certificate-weekdays = lunedì martedì mercoledì giovedì venerdì sabato domenica
+certificate-months = gennaio febbraio marzo aprile maggio giugno luglio agosto settembre ottobre novembre dicembre
