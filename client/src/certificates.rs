@@ -4,7 +4,7 @@
 //! of that is read. Which certificate is whose is known by its key, and what leads up from it by names and signatures:
 //! [`Identity::certify`](crate::Identity::certify).
 
-mod asn1;
+pub(crate) mod asn1;
 mod content;
 pub(crate) mod path;
 

@@ -17,6 +17,7 @@
 //! | either | asks where it stands | [`Client::status`] |
 //! | judge | verifies a proof, offline | [`verify`] |
 //! | everybody | reads a proof, as a PDF | [`certificate`] |
+//! | provider | seals that PDF; judges verify the seal | [`pades`] |
 //!
 //! `examples/first_mail.rs` goes through all of it on one page. [`ca`] is an authority for development.
 //!
@@ -45,6 +46,7 @@ pub mod identity;
 pub mod interrupt;
 pub mod mail;
 pub mod opening;
+pub mod pades;
 pub mod pem;
 pub mod saved;
 pub mod seal;

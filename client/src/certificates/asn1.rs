@@ -18,32 +18,32 @@ const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
 
 /// A value.
 #[derive(Clone, Copy)]
-pub(super) struct Element<'a> {
+pub(crate) struct Element<'a> {
     /// With its tag and length.
-    pub(super) whole: &'a [u8],
-    pub(super) content: &'a [u8],
+    pub(crate) whole: &'a [u8],
+    pub(crate) content: &'a [u8],
     class: Class,
     tag: Tag,
 }
 
 impl<'a> Element<'a> {
-    pub(super) fn is(&self, tag: Tag) -> bool {
+    pub(crate) fn is(&self, tag: Tag) -> bool {
         self.class == Class::Universal && self.tag == tag
     }
 
     /// Whether it has the context-specific tag of this number.
-    pub(super) fn is_numbered(&self, number: u32) -> bool {
+    pub(crate) fn is_numbered(&self, number: u32) -> bool {
         self.class == Class::ContextSpecific && self.tag.0 == number
     }
 
     /// The values within it.
-    pub(super) fn elements(&self) -> impl Iterator<Item = Element<'a>> + use<'a> {
+    pub(crate) fn elements(&self) -> impl Iterator<Item = Element<'a>> + use<'a> {
         elements(self.content)
     }
 }
 
 /// The values that stand one after the other in `bytes`, up to the first that is none.
-pub(super) fn elements(bytes: &[u8]) -> impl Iterator<Item = Element<'_>> {
+pub(crate) fn elements(bytes: &[u8]) -> impl Iterator<Item = Element<'_>> {
     let mut rest = bytes;
     iter::from_fn(move || {
         let (after, any) = Any::from_ber(rest).ok()?;

@@ -46,6 +46,8 @@ pub enum Kind {
     Pdf,
     /// A mail that is encrypted with S/MIME or PGP.
     Encrypted,
+    /// The opening of a mail's commitment.
+    Opening,
 }
 
 impl Kind {
@@ -60,6 +62,8 @@ impl Kind {
             return Some(Self::Pdf);
         } else if head.starts_with(MAGIC) {
             return Some(Self::Sealed);
+        } else if head.starts_with(crate::opening::MAGIC) {
+            return Some(Self::Opening);
         } else if PROOFS.iter().any(is_proof) {
             return Some(Self::Proof);
         } else if head.get(..32).unwrap_or(head).windows(11).any(|bytes| bytes == ENVELOPED_DATA) {
@@ -99,6 +103,7 @@ impl Kind {
                 "an Outlook .msg file, which Outlook alone can read: save the attachment from there, and give that"
             }
             Self::Zip => "a zip archive: unpack it, and give what was in it",
+            Self::Opening => "the opening of a mail",
             Self::Pdf => "a PDF document",
             Self::Encrypted => {
                 "an encrypted mail: open it in your mail program, save the attachment from there, and give that"

@@ -205,10 +205,15 @@ fn verify_judges_it_as_proof_and_mail() {
                     let (found, expected) = (judge(given), judge(bare));
                     let told = String::from_utf8(found.stderr).unwrap();
                     assert_eq!(found.status.code(), expected.status.code(), "{told}");
-                    assert_eq!(
+                    let (found, expected) = (
                         String::from_utf8(found.stdout).unwrap(),
-                        String::from_utf8(expected.stdout).unwrap()
+                        String::from_utf8(expected.stdout).unwrap(),
                     );
+                    // The seal comes last, and only a PDF can have one.
+                    let (proof, seal) =
+                        found.split_once(if form == "json" { "\"seal\": " } else { "\nSeal " }).unwrap();
+                    assert!(seal.contains("none"), "{seal}");
+                    assert_eq!(expected.trim_end_matches("\"seal\": null\n}\n"), proof);
                     assert!(told.contains("What is printed on its page is not looked at"), "{told}");
                 }
             }

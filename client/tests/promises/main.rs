@@ -12,6 +12,8 @@ mod command;
 #[cfg(test)]
 mod departed;
 #[cfg(test)]
+mod evidence;
+#[cfg(test)]
 mod guide;
 #[cfg(test)]
 mod header;

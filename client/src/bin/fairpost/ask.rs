@@ -1,22 +1,23 @@
 //! `fairpost withdraw`, `status` and `proof`, which take a sealed mail's header and no more of it.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use fairpost::certificate::{self, Certificate, Language};
+use fairpost::PostingProof;
+use fairpost::certificate::Certificate;
 use fairpost::client::{self, Disclosure};
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
-use fairpost::{Proof, Trust};
 use fairpost_proto::ids::{Protocol, Verdict};
 use serde::Serialize;
 
 use crate::exit::{Exit, Usage};
-use crate::files::{Exchange, Opened, Output, block_on, open, shown, write};
+use crate::files::{Exchange, Opened, Output, block_on, named, open, shown, write};
+use crate::judge::evidence::read_evidence;
 use crate::newest::Caching;
+use crate::pdf::Pdf;
 use crate::show::{Form, VERSION, meaning, names, print, table, word};
 
 /// Call off a mail that you sent, if it is still undecided.
@@ -127,32 +128,27 @@ pub(crate) struct MakeProof {
     #[command(flatten)]
     exchange: Exchange,
     /// Prove that the mail was accepted, without what lets the proof's readers open it. For CMP2 alone.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "opening")]
     without_content: bool,
     /// Make a certificate that people can read, as a PDF. The mail is inside: whoever has the certificate of an accepted mail can read
-    /// it, unless you give --without-content.
+    /// it, and the page shows its subject and attachments, unless you give --without-content.
     #[arg(long)]
     pdf: bool,
-    /// The certificate's language.
-    #[arg(long, value_name = "LANGUAGE", requires = "pdf", value_parser = languages())]
-    language: Option<Language>,
-    /// Print this subject on the certificate. Without it, the page says nothing of the mail's content.
-    #[arg(long, value_name = "TEXT", requires = "pdf")]
-    subject: Option<String>,
+    /// Embed this proof of posting, from `fairpost post` or `fairpost seal --post`.
+    #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
+    posting: Option<PathBuf>,
+    #[command(flatten)]
+    certificate: Pdf,
     #[command(flatten)]
     output: Output,
-}
-
-fn languages() -> impl clap::builder::TypedValueParser<Value = Language> {
-    let named = |code: String| Language::ALL.iter().copied().find(|language| language.code() == code);
-    PossibleValuesParser::new(Language::ALL.iter().map(|language| language.code()))
-        .map(move |code| named(code).unwrap_or_default())
 }
 
 impl MakeProof {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         self.output.not_to_a_terminal()?;
-        let output = self.output.find(&self.exchange.files())?;
+        let inputs =
+            self.exchange.files().into_iter().chain(self.certificate.files()).chain(self.posting.as_deref());
+        let output = self.output.find(&inputs.collect::<Vec<_>>())?;
         let disclosure = if self.without_content { Disclosure::Acceptance } else { Disclosure::Content };
         let (file, report) = block_on(async {
             let has_mail = self.pdf && !self.without_content;
@@ -168,7 +164,11 @@ impl MakeProof {
             }
             let (proof, report) = client.proof(&identity, &mail, disclosure).await?;
             let file = if self.pdf {
-                self.certify(&proof, client.trust(), has_mail.then_some(&mut mail))?
+                let posting = self.posting.as_deref().map(|path| read_posting(path, &client)).transpose()?;
+                let certificate = Certificate::new(&proof, client.trust());
+                let certificate =
+                    posting.as_ref().map_or(certificate, |posting| certificate.posting(posting));
+                self.certificate.write(certificate, report.exchange, has_mail.then_some(&mut mail)).await?
             } else {
                 proof.to_bytes()
             };
@@ -179,26 +179,14 @@ impl MakeProof {
         say!("Proof of: {}, recorded at {}, voted for by {voters}.", report.verdict, report.time);
         Ok(Exit::Yes)
     }
+}
 
-    fn certify(
-        &self,
-        proof: &Proof,
-        trust: &Trust,
-        mail: Option<&mut SealedMail>,
-    ) -> anyhow::Result<Vec<u8>> {
-        let mut certificate = Certificate::new(proof, trust).language(self.language.unwrap_or_default());
-        if let Some(subject) = &self.subject {
-            certificate = certificate.subject(subject);
-        }
-        let Some(mail) = mail else { return Ok(certificate.write()?) };
-        match certificate.write_with_mail(mail.part()?) {
-            Err(certificate::Error::TooLong) => {
-                say!(
-                    "The sealed mail is too long to be in the certificate: hand it on beside that, for `fairpost verify --mail`."
-                );
-                Ok(certificate.write()?)
-            }
-            written => Ok(written?),
-        }
+/// The proof of posting in a file: bare, or in a certificate.
+fn read_posting(path: &Path, client: &Caching) -> anyhow::Result<PostingProof> {
+    let evidence = read_evidence(path)?;
+    let bytes = evidence.posting.unwrap_or(evidence.proof);
+    if !PostingProof::is(&bytes) {
+        bail!("{}: this is no proof of posting: give what `fairpost post` wrote", shown(path));
     }
+    PostingProof::parse_for(&bytes, client.trust().cluster()).with_context(|| shown(path))
 }

@@ -3,8 +3,7 @@
 use std::process::ExitCode;
 
 use fairpost::certificate::ReadError;
-use fairpost::client;
-use fairpost::sealed_mail;
+use fairpost::{client, pades, sealed_mail};
 use fairpost_proto::{evidence, misconduct, posting, proof, verify};
 
 /// The codes, for `--help`.
@@ -48,6 +47,11 @@ pub(crate) struct Usage(pub(crate) String);
 #[error("{0}")]
 pub(crate) struct NoProof(pub(crate) &'static str);
 
+/// Something that came with a valid proof, and is not valid itself.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Rejected(pub(crate) String);
+
 /// An error and its causes, each said once: most of ours repeat their cause in their own words.
 pub(crate) fn text(error: &anyhow::Error) -> String {
     error.chain().map(ToString::to_string).fold(String::new(), |text, cause| match text.as_str() {
@@ -66,6 +70,7 @@ pub(crate) fn of(error: &anyhow::Error) -> Exit {
             return Exit::Usage;
         }
         if cause.is::<NoProof>()
+            || cause.is::<Rejected>()
             || cause.is::<verify::Error>()
             || cause.is::<proof::Error>()
             || cause.is::<evidence::Error>()
@@ -76,6 +81,9 @@ pub(crate) fn of(error: &anyhow::Error) -> Exit {
         }
         if let Some(error) = cause.downcast_ref::<client::Error>() {
             return of_client(error);
+        }
+        if cause.downcast_ref::<pades::Error>().is_some_and(pades::Error::is_temporary) {
+            return Exit::TryAgain;
         }
         if let Some(error) = cause.downcast_ref::<ReadError>() {
             return match error {

@@ -1,41 +1,47 @@
 //! `fairpost verify`: what judges do, offline.
 
-use std::collections::BTreeSet;
-use std::io::{self, Read as _, Seek as _, Write};
+mod annex;
+pub(crate) mod evidence;
+
+use std::io::{self, Seek as _, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use clap::Args;
-use fairpost::PostingProof;
-use fairpost::saved::{self, Kind};
+use fairpost::authentication::Authentication;
+use fairpost::pades::TrustedCas;
 use fairpost::secret_file::Destination;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
-use fairpost::{certificate, mail};
-use fairpost_proto::cbor::Reader;
+use fairpost::{PostingProof, opening, saved};
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::misconduct::{self, Misconduct};
-use fairpost_proto::proof::{self, Claim, Proof};
+use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::sealed;
+use fairpost_proto::terms::Terms;
 use fairpost_proto::verify::{self, Opening, Report};
 use serde::Serialize;
 
-use crate::exit::{self, Exit, NoProof, Usage};
+use crate::exit::{self, Exit, Usage};
 use crate::files::{Cluster, named, not_both, not_in_place, open, shown, write};
 use crate::post;
 use crate::show::{Form, VERSION, meaning, names, table, word};
+use annex::Annex;
+use evidence::{Evidence, find_sealed, no_proof, read_evidence};
 
 /// Judge a proof, with nothing but the cluster's trust file. No network.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output mail.eml\n  fairpost verify \
                   --cluster cluster.trust certificate.pdf\n\n\
-                  Of a certificate, only the proof and the mail inside it count: nothing that is printed on its page.\n\n\
+                  Of a certificate, only the proof and the mail inside it count: nothing that is printed on its page. Its \
+                  seal is reported apart: it shows who issued the page.\n\n\
                   A proof of posting says by when the sender had the mail posted, and not what became of it.\n\n\
                   A proof of misconduct says which server signed two things that no honest server signs both.\n\n\
                   Exits with 0 if the proof holds, whichever verdict it is of, and, for a released mail, the content was \
                   shown to match; with 5 if it holds and no content was shown; with 6 if it proves that the sender \
-                  sealed something else than it signed, which is no proof of delivery; with 4 if it does not hold. \
+                  sealed something else than it signed, which is no proof of delivery; with 4 if it does not hold, or if the \
+                  seal, the posting or the opening that comes with it is not valid. \
                   Only the verdict \"released\" is a delivery."
 )]
 pub(crate) struct Verify {
@@ -44,6 +50,13 @@ pub(crate) struct Verify {
     /// The sealed mail that the proof is about: shows that it opens to what the sender signed. A certificate has it inside.
     #[arg(long, value_name = "SEALED")]
     mail: Option<PathBuf>,
+    /// The opening of the mail's commitment: shows what the sender wrote, also if it was never accepted. May be a certificate or a
+    /// saved mail that has it inside.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    opening: Option<PathBuf>,
+    /// Require a PDF with a seal from a CA in this PEM file. Include the CA of the time-stamp service.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    seal_ca: Option<PathBuf>,
     /// Write the mail that was proved to this file, to be read. Nothing is written unless the proof holds and the content was
     /// shown to match.
     #[arg(long, value_name = "FILE", value_parser = named())]
@@ -61,64 +74,120 @@ impl Verify {
             not_both(mail, &self.proof)?;
         }
         if let Some(output) = &self.output {
-            let inputs = [&self.cluster.cluster, self.mail.as_ref().unwrap_or(&self.proof), &self.proof];
-            not_in_place(output, &inputs.map(PathBuf::as_path))?;
+            let optional =
+                [&self.mail, &self.opening, &self.seal_ca].into_iter().filter_map(Option::as_deref);
+            let inputs: Vec<&Path> = optional.chain([self.cluster.cluster.as_path(), &self.proof]).collect();
+            not_in_place(output, &inputs)?;
         }
         // Whether there is a mail to write, only a certificate itself can tell.
-        let given = (self.output.is_some() && self.mail.is_none()).then(|| read_evidence(&self.proof));
-        if let Some(Ok(Evidence { sealed: None, .. })) = given {
-            let message =
-                "--output takes the sealed mail: give it with --mail, or a certificate that has it inside";
+        let lacks_mail = self.output.is_some() && self.mail.is_none() && self.opening.is_none();
+        let given = lacks_mail.then(|| read_evidence(&self.proof));
+        if let Some(Ok(Evidence { sealed: None, opening: None, .. })) = given {
+            let message = "--output takes the sealed mail: give it with --mail, or a certificate that has it inside, or --opening";
             return Err(Usage(message.to_owned()).into());
         }
-        let trust = self.cluster.load()?;
-        let given = given.unwrap_or_else(|| read_evidence(&self.proof));
-        let Evidence { proof: bytes, sealed, is_certificate } = match given {
+        let (trust, mut annex) = (self.cluster.load()?, Annex::default());
+        let mut evidence = match given.unwrap_or_else(|| read_evidence(&self.proof)) {
             Err(error) if exit::of(&error) == Exit::Invalid => {
-                self.form.print(&Sheet::of_no_proof(), |_| String::new())?;
+                self.print(&Sheet::of_no_proof(), String::new(), &annex)?;
                 return Err(error);
             }
             given => given?,
         };
-        if is_certificate {
+        if let Some(pdf) = evidence.pdf.as_mut().map(std::mem::take) {
             say!(
                 "fairpost: judging the proof inside {}. What is printed on its page is not looked at: rely on what stands here",
                 shown(&self.proof)
             );
+            annex.add_seal(&pdf, self.trusted_cas()?.as_ref());
+        } else if self.seal_ca.is_some() {
+            return Err(Usage(format!(
+                "--seal-ca requires a PDF certificate, and {} is none",
+                shown(&self.proof)
+            ))
+            .into());
         }
-        if Misconduct::is(&bytes) {
-            return self.convict(&bytes, &trust);
-        }
-        if PostingProof::is(&bytes) {
-            return self.date(&bytes, &trust);
-        }
-        let part = match (&self.mail, sealed) {
-            (Some(path), _) => Some(find_sealed(path).with_context(|| shown(path))),
-            (None, sealed) => sealed.map(|sealed| Ok(Spool::of(sealed.as_slice())?)),
+        let exit = if Misconduct::is(&evidence.proof) {
+            self.convict(&evidence.proof, &trust, &annex)?
+        } else if PostingProof::is(&evidence.proof) {
+            self.date(&evidence, &trust, &mut annex)?
+        } else {
+            self.decide(&evidence, &trust, &mut annex)?
         };
-        let proof = match Proof::parse_for(&bytes, trust.cluster()) {
+        annex.check()?;
+        Ok(exit)
+    }
+
+    fn print(&self, sheet: &impl Serialize, table: String, annex: &Annex) -> anyhow::Result<()> {
+        #[derive(Serialize)]
+        struct Both<'b, S> {
+            #[serde(flatten)]
+            sheet: &'b S,
+            #[serde(flatten)]
+            annex: &'b Annex,
+        }
+        self.form
+            .print(&Both { sheet, annex }, |_| if table.is_empty() { table } else { table + &annex.table() })
+    }
+
+    fn trusted_cas(&self) -> anyhow::Result<Option<TrustedCas>> {
+        let read =
+            |path: &Path| -> anyhow::Result<_> { Ok(TrustedCas::from_pem(&saved::text(open(path)?)?)?) };
+        self.seal_ca.as_deref().map(|path| read(path).with_context(|| shown(path))).transpose()
+    }
+
+    /// The sealed part from `--mail`, or else from the certificate.
+    fn sealed_part(&self, evidence: &Evidence) -> anyhow::Result<Option<Spool>> {
+        match (&self.mail, &evidence.sealed) {
+            (Some(path), _) => find_sealed(path).with_context(|| shown(path)).map(Some),
+            (None, sealed) => Ok(sealed.as_deref().map(Spool::of).transpose()?),
+        }
+    }
+
+    /// Verifies the opening from `--opening` or the certificate, and returns its mail if it matches `terms`.
+    fn committed_mail(
+        &self,
+        evidence: &Evidence,
+        terms: &Terms,
+        annex: &mut Annex,
+    ) -> anyhow::Result<Option<Spool>> {
+        let opening = match (&self.opening, &evidence.opening) {
+            (Some(path), _) => opening::find(open(path)?, terms.exchange()).with_context(|| shown(path))?,
+            (None, Some(embedded)) => Spool::of(embedded.as_slice())?,
+            (None, None) => return Ok(None),
+        };
+        annex.add_opening(opening, terms)
+    }
+
+    fn write_mail(&self, mail: Option<Spool>) -> anyhow::Result<()> {
+        let (Some(path), Some(mut mail)) = (&self.output, mail) else { return Ok(()) };
+        mail.rewind()?;
+        write(Some(Destination::find(path)?), &mut mail)
+    }
+
+    /// Judges a proof of a verdict, or of the sender's fraud.
+    fn decide(&self, evidence: &Evidence, trust: &Trust, annex: &mut Annex) -> anyhow::Result<Exit> {
+        let proof = match Proof::parse_for(&evidence.proof, trust.cluster()) {
             Ok(proof) => proof,
             Err(error) => {
                 // People read why on standard error.
-                self.form.print(&Sheet::of_no_proof(), |_| String::new())?;
-                let error = if is_certificate {
+                self.print(&Sheet::of_no_proof(), String::new(), annex)?;
+                let error = if evidence.pdf.is_some() {
                     anyhow::Error::new(error).context(
                         "the proof inside is damaged: get the certificate once more, and give the file as it came",
                     )
                 } else {
-                    no_proof(&bytes, error)
+                    no_proof(&evidence.proof, error)
                 };
                 return Err(error.context(shown(&self.proof)));
             }
         };
-        let part = part.transpose()?;
-        let mut output = match &self.output {
-            Some(path) => Some((Destination::find(path)?, Spool::new()?)),
-            None => None,
-        };
-        let (report, judgement) = match &mut output {
-            Some((_, mail)) => judge(&proof, &trust, part, mail),
-            None => judge(&proof, &trust, part, io::sink()),
+        let part = self.sealed_part(evidence)?;
+        self.output.as_deref().map(Destination::find).transpose()?;
+        let mut opened = self.output.as_ref().map(|_| Spool::new()).transpose()?;
+        let (report, judgement) = match &mut opened {
+            Some(mail) => judge(&proof, trust, part, mail),
+            None => judge(&proof, trust, part, io::sink()),
         };
         let judgement = match judgement {
             // A full disk says nothing of the proof.
@@ -127,18 +196,25 @@ impl Verify {
             }
             judgement => judgement,
         };
-        if let (Some((file, mut mail)), Some(Report { opening: Opening::Shown { .. }, .. })) =
-            (output, &report)
-        {
-            mail.rewind()?;
-            write(Some(file), &mut mail)?;
+        if let (Some(report), Ok(_)) = (&report, &judgement) {
+            if let Some(posting) = &evidence.posting {
+                annex.add_posting(posting, trust, &report.terms);
+            }
+            annex.add_authentication(Authentication::of_proof(&proof));
+            let committed = self.committed_mail(evidence, &report.terms, annex)?;
+            self.write_mail(match report.opening {
+                Opening::Shown { .. } => opened,
+                Opening::NotShown => committed,
+                Opening::Fraud(_) => None,
+            })?;
         }
-        self.form.print(&Sheet::new(&proof, report.as_ref(), judgement.as_ref().err()), Sheet::table)?;
+        let sheet = Sheet::new(&proof, report.as_ref(), judgement.as_ref().err());
+        self.print(&sheet, sheet.table(annex.is_posted()), annex)?;
         match (judgement, report) {
             (Err(error @ verify::Error::OtherMail { .. }), Some(Report { terms, .. })) => {
                 Err(anyhow::Error::new(error).context(format!(
                     "{} is another mail than the proof is about: that was sealed by {} for {} at {}",
-                    self.mail.as_deref().map_or_else(|| "the one in the certificate".to_owned(), shown),
+                    self.mail_name(),
                     terms.sender.address,
                     terms.recipient.address,
                     terms.created
@@ -147,31 +223,41 @@ impl Verify {
             (judgement, ..) => Ok(judgement?),
         }
     }
-}
 
-impl Verify {
+    fn mail_name(&self) -> String {
+        self.mail.as_deref().map_or_else(|| "the one in the certificate".to_owned(), shown)
+    }
+
     /// Judges a proof of posting, and whether the mail at hand is the one that was posted.
-    fn date(&self, bytes: &[u8], trust: &Trust) -> anyhow::Result<Exit> {
-        let parsed = PostingProof::parse_for(bytes, trust.cluster());
+    fn date(&self, evidence: &Evidence, trust: &Trust, annex: &mut Annex) -> anyhow::Result<Exit> {
+        let parsed = PostingProof::parse_for(&evidence.proof, trust.cluster());
         let posted = parsed.and_then(|proof| {
             let posted = proof.verify(trust)?;
             Ok((proof, posted))
         });
         let judged = posted.map_err(anyhow::Error::from).and_then(|(proof, posted)| {
-            if let Some(mail) = &self.mail {
-                let part = find_sealed(mail).with_context(|| shown(mail))?;
-                proof.check_mail(part).map_err(|error| anyhow::Error::from(error).context(shown(mail)))?;
+            if let Some(part) = self.sealed_part(evidence)? {
+                proof
+                    .check_mail(part)
+                    .map_err(|error| anyhow::Error::from(error).context(self.mail_name()))?;
             }
             Ok(posted)
         });
-        self.form.print(&post::Sheet::new(judged.as_ref().ok()), post::Sheet::table)?;
+        if let Ok(posted) = &judged {
+            self.write_mail(self.committed_mail(evidence, &posted.terms, annex)?)?;
+        }
+        let sheet = post::Sheet::new(judged.as_ref().ok());
+        self.print(&sheet, sheet.table(), annex)?;
         judged.map(|_| Exit::Yes)
     }
 
     /// Judges a proof of misconduct: it is against servers, and no mail belongs to it.
-    fn convict(&self, bytes: &[u8], trust: &Trust) -> anyhow::Result<Exit> {
-        if self.mail.is_some() {
-            return Err(Usage("this is a proof of a server's misconduct: leave out --mail".into()).into());
+    fn convict(&self, bytes: &[u8], trust: &Trust, annex: &Annex) -> anyhow::Result<Exit> {
+        if self.mail.is_some() || self.opening.is_some() {
+            return Err(Usage(
+                "this is a proof of a server's misconduct: leave out --mail and --opening".into(),
+            )
+            .into());
         }
         let parsed = Misconduct::parse_for(bytes, trust.cluster());
         let conviction = parsed.and_then(|act| misconduct::verify(&act, trust));
@@ -185,92 +271,9 @@ impl Verify {
             },
             Err(_) => Conviction { valid: false, ..Conviction::default() },
         };
-        self.form.print(&verdict, Conviction::table)?;
+        self.print(&verdict, verdict.table(), annex)?;
         conviction.map(|_| Exit::Yes).map_err(Into::into)
     }
-}
-
-/// What a judge was given.
-struct Evidence {
-    /// The proof; or, if there is none, how the file begins: what it is will be said of it.
-    proof: Vec<u8>,
-    /// The sealed part of the mail, if a certificate had it inside.
-    sealed: Option<Vec<u8>>,
-    is_certificate: bool,
-}
-
-impl Evidence {
-    const fn bare(proof: Vec<u8>) -> Self {
-        Self { proof, sealed: None, is_certificate: false }
-    }
-}
-
-/// The proof in a file or standard input: bare, in a certificate, or in a mail that was saved there with one of these.
-fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
-    let (mut input, mut bytes) = (open(path)?, Vec::new());
-    let limit = proof::MAX_BYTES as u64 + 1;
-    input.by_ref().take(limit).read_to_end(&mut bytes).with_context(|| shown(path))?;
-    if Kind::of(&bytes) == Some(Kind::Proof) {
-        return Ok(Evidence::bare(bytes));
-    }
-    // It is searched twice.
-    let mut file =
-        Spool::of(bytes.as_slice().chain(input.take(saved::MAX_MAIL))).with_context(|| shown(path))?;
-    let mut found = BTreeSet::new();
-    let searched = saved::pieces(&mut file, |piece| {
-        if Kind::of(&piece.bytes) == Some(Kind::Proof) {
-            found.insert(piece.bytes.clone());
-        }
-    });
-    if let Err(saved::Error::Io(error)) = searched {
-        return Err(anyhow::Error::new(error).context(shown(path)));
-    }
-    match (found.pop_first(), found.len()) {
-        (Some(proof), 0) => return Ok(Evidence::bare(proof)),
-        (Some(_), others) => {
-            bail!("{}: expected one proof, found {}: save the one that is meant", shown(path), others + 1)
-        }
-        (None, _) => {}
-    }
-    file.rewind()?;
-    match certificate::read(&mut file) {
-        Ok(Some(contents)) => {
-            Ok(Evidence { proof: contents.proof, sealed: contents.sealed, is_certificate: true })
-        }
-        Ok(None) | Err(certificate::ReadError::Mail(_)) => Ok(Evidence::bare(bytes)),
-        Err(error) => Err(anyhow::Error::new(error).context(shown(path))),
-    }
-}
-
-/// The sealed part of the mail that a proof is about.
-fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
-    let (mut input, mut head, mut part) = (open(path)?, Vec::new(), Spool::new()?);
-    input.by_ref().take(1024).read_to_end(&mut head)?;
-    match mail::find(head.as_slice().chain(input), &mut part) {
-        Err(mail::Error::NoSealedPart { .. }) if !head.is_empty() && Kind::of(&head).is_none() => {
-            bail!("this mail is not sealed. --mail takes the sealed one, as it came, not what it opened to")
-        }
-        found => found?,
-    };
-    part.rewind()?;
-    Ok(part)
-}
-
-/// Why these bytes are no proof. The parser's `error` helps whoever has a damaged one, and nobody who gave the wrong file.
-fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
-    let why = if bytes.is_empty() {
-        "it is empty: `fairpost proof` wrote nothing. Was there a verdict?"
-    } else if let Some(kind @ (Kind::OutlookMail | Kind::Zip | Kind::Encrypted)) = Kind::of(bytes) {
-        kind.described()
-    } else if bytes.starts_with(b"\xFF\xFE") {
-        "this was a proof, perhaps, and was damaged when it was redirected as a text. Write it anew, with --output"
-    } else if Reader::new(bytes).map().is_err() {
-        // All of a proof is in one map, and no text begins like that.
-        "this is no proof. The sealed mail goes after --mail, the trust file after --cluster"
-    } else {
-        return error.into();
-    };
-    NoProof(why).into()
 }
 
 /// The JSON form of `fairpost verify` for a proof of misconduct; null where nobody is convicted.
@@ -432,7 +435,7 @@ impl Sheet {
         }
     }
 
-    fn table(&self) -> String {
+    fn table(&self, is_posted: bool) -> String {
         let steps: Vec<(&str, String)> = self
             .steps
             .iter()
@@ -445,7 +448,7 @@ impl Sheet {
         // Below a step that failed, people would take a verdict for proved.
         if let Some(finding) = self.finding.as_ref().filter(|_| self.valid) {
             text.push('\n');
-            text.push_str(&finding.table());
+            text.push_str(&finding.table(is_posted));
         }
         text
     }
@@ -508,7 +511,7 @@ impl Finding {
         }
     }
 
-    fn table(&self) -> String {
+    fn table(&self, is_posted: bool) -> String {
         let mut rows = vec![
             ("Verdict", format!("{}: {}", self.verdict, self.meaning)),
             ("Recorded", self.recorded.clone()),
@@ -521,7 +524,12 @@ impl Finding {
         ];
         // Of these the recipient has signed nothing, and what the sender signed it may have shown to nobody.
         if matches!(self.verdict.as_str(), "withdrawn" | "expired") {
-            rows.push(("Not proved", "that the mail was sent, or that it arrived".to_owned()));
+            let what = if is_posted {
+                "that the mail arrived"
+            } else {
+                "that the mail was sent, or that it arrived"
+            };
+            rows.push(("Not proved", what.to_owned()));
         }
         if self.content == "fraud" {
             rows.push(("Fraud by", self.from.clone()));

@@ -18,6 +18,7 @@ mod files;
 mod identity;
 mod judge;
 mod newest;
+mod pdf;
 mod post;
 mod read;
 mod shell;

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use clap::Args;
+use fairpost::certificate::Certificate;
 use fairpost::identity::Identity;
 use fairpost::secret_file::Destination;
-use fairpost::{Client, SealedMail, Trust, client};
+use fairpost::{Client, PostingProof, SealedMail, Trust, client};
 use fairpost_proto::posting::Posted;
 use serde::Serialize;
 
@@ -13,6 +14,7 @@ use crate::ask::load_header;
 use crate::exit::Exit;
 use crate::files::{Exchange, Output, block_on, write};
 use crate::newest::Caching;
+use crate::pdf::Pdf;
 use crate::show::{VERSION, names, table};
 
 /// Get the proof of when you posted a mail: for notices whose day counts, accepted or not.
@@ -25,6 +27,11 @@ use crate::show::{VERSION, names, table};
 pub(crate) struct Post {
     #[command(flatten)]
     exchange: Exchange,
+    /// Make a certificate of posting that people can read, as a PDF with the proof inside.
+    #[arg(long)]
+    pdf: bool,
+    #[command(flatten)]
+    certificate: Pdf,
     #[command(flatten)]
     output: Output,
 }
@@ -32,10 +39,16 @@ pub(crate) struct Post {
 impl Post {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         self.output.not_to_a_terminal()?;
-        let output = self.output.find(&self.exchange.files())?;
+        let inputs: Vec<_> = self.exchange.files().into_iter().chain(self.certificate.files()).collect();
+        let output = self.output.find(&inputs)?;
         let (file, posted) = block_on(async {
             let (identity, client, mail) = load_header(&self.exchange)?;
-            prove(&client, &identity, &mail).await
+            let (proof, posted) = prove(&client, &identity, &mail).await?;
+            if !self.pdf {
+                return Ok((proof.to_bytes(), posted));
+            }
+            let certificate = Certificate::of_posting(&proof, client.trust());
+            Ok((self.certificate.write(certificate, posted.exchange, None).await?, posted))
         })?;
         write(output, &mut file.as_slice())?;
         tell(&posted);
@@ -45,19 +58,23 @@ impl Post {
 
 /// Has a mail's posting confirmed, and writes the proof to this file.
 pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: &Path) -> anyhow::Result<()> {
-    let (file, posted) = block_on(async {
+    let (proof, posted) = block_on(async {
         let client = Caching(Client::new(trust.clone(), client::Options::default())?);
         prove(&client, identity, mail).await
     })?;
-    write(Some(Destination::find(path)?), &mut file.as_slice())?;
+    write(Some(Destination::find(path)?), &mut proof.to_bytes().as_slice())?;
     tell(&posted);
     Ok(())
 }
 
-async fn prove(client: &Client, identity: &Identity, mail: &SealedMail) -> anyhow::Result<(Vec<u8>, Posted)> {
+async fn prove(
+    client: &Client,
+    identity: &Identity,
+    mail: &SealedMail,
+) -> anyhow::Result<(PostingProof, Posted)> {
     let proof = client.post(identity, mail).await?;
     let posted = proof.verify(client.trust())?;
-    Ok((proof.to_bytes(), posted))
+    Ok((proof, posted))
 }
 
 fn tell(posted: &Posted) {

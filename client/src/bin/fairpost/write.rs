@@ -68,6 +68,10 @@ pub(crate) struct Seal {
     /// Have the cluster confirm at once when the mail was posted, and write the proof of that to this file. For one recipient.
     #[arg(long, value_name = "FILE", value_parser = named())]
     post: Option<PathBuf>,
+    /// Write the opening of the mail's commitment to this file, or for several recipients into this directory. With it you can prove
+    /// what you wrote even if the mail is never accepted. It contains the mail unencrypted, and can't be made later.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    opening: Option<PathBuf>,
     /// Write to this file instead of standard output: whole, or not at all. In a folder, each recipient's mail gets a file with
     /// the address as its name.
     #[arg(long, value_name = "FILE")]
@@ -83,6 +87,12 @@ enum Choice {
     Cmp1,
     /// The recipient and the sender, with the cluster's token. Not the cluster.
     Cmp2,
+}
+
+/// Where the results go.
+struct Files {
+    mails: SealedFiles,
+    openings: Option<SealedFiles>,
 }
 
 impl Seal {
@@ -107,10 +117,19 @@ impl Seal {
             }
             not_in_place(post, &inputs)?;
         }
-        let mut files = SealedFiles::find(self.output.as_deref(), count, self.bare, &inputs)?;
+        let others = [&self.output, &self.post].into_iter().filter_map(Option::as_deref);
+        let mut files = Files {
+            mails: SealedFiles::find(self.output.as_deref(), count, self.bare, &inputs)?,
+            openings: self
+                .opening
+                .as_deref()
+                .map(|path| SealedFiles::for_openings(path, count, &inputs, others))
+                .transpose()?,
+        };
         let (identity, trust) = (self.who.load()?, newest::or_cached(self.cluster.load()?));
         let recipients = self.recipients()?;
-        files.check(&recipients.iter().map(Recipient::address).collect::<Vec<_>>())?;
+        let addresses: Vec<_> = recipients.iter().map(Recipient::address).collect();
+        files.openings.iter().chain([&files.mails]).try_for_each(|files| files.check(&addresses))?;
         let mut draft = self.draft()?;
         self.warn(&draft, &recipients);
         let (trust, now) = self.ask_cluster(trust)?;
@@ -122,7 +141,7 @@ impl Seal {
         recipients.iter().try_for_each(|recipient| recipient.check(&trust, now))?;
         for recipient in &recipients {
             if let Err(error) = self.seal(&identity, recipient, &trust, now, &mut draft, &mut files) {
-                files.take_back();
+                files.openings.into_iter().chain([files.mails]).for_each(SealedFiles::take_back);
                 let address = recipient.address();
                 return Err(error.context(format!("nothing was sealed, because of the mail to {address}")));
             }
@@ -177,7 +196,7 @@ impl Seal {
         trust: &Trust,
         now: Timestamp,
         draft: &mut (impl Read + Seek),
-        files: &mut SealedFiles,
+        files: &mut Files,
     ) -> anyhow::Result<()> {
         let protocol = match self.protocol {
             Some(Choice::Cmp1) => Protocol::Cmp1,
@@ -187,7 +206,9 @@ impl Seal {
         let options = seal::Options { protocol, lifetime: self.expires, now: Some(now) };
         draft.rewind()?;
         let mut part = Spool::new()?;
-        let sealed = recipient.seal(identity, trust, options, draft, BufWriter::new(&mut part));
+        let mut opening = files.openings.as_ref().map(|_| Spool::new()).transpose()?;
+        let sealed =
+            recipient.seal(identity, trust, options, draft, BufWriter::new(&mut part), opening.as_mut());
         let sealed = sealed.map_err(refusal)?;
         part.rewind()?;
         let mut result = if self.bare { part } else { pack(&sealed, part, now)? };
@@ -195,7 +216,12 @@ impl Seal {
         let (to, expires) = (&sealed.terms.recipient.address, sealed.terms.expires);
         let header = self.post.is_some().then(|| SealedMail::read_header(&mut result)).transpose()?;
         result.rewind()?;
-        let file = files.write(to, &mut result)?;
+        // First, so that no mail leaves without its opening being stored.
+        if let (Some(openings), Some(mut opening)) = (&mut files.openings, opening) {
+            opening.rewind()?;
+            openings.write(to, &mut opening)?;
+        }
+        let file = files.mails.write(to, &mut result)?;
         if let Some(warning) = Warning::of_length(length).filter(|_| !self.bare) {
             say!("Warning: {warning} (--bare writes it alone)");
         }

@@ -4,7 +4,7 @@ use std::io::{Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fairpost::seal::{self, Options, Sealed};
+use fairpost::seal::{self, Options, Sealed, To};
 use fairpost::{Address, Card, Identity, Protocol, Timestamp, Trust};
 
 use crate::files::load_card;
@@ -51,10 +51,23 @@ impl Recipient {
         options: Options,
         mail: impl Read + Seek,
         out: impl Write,
+        opening: Option<impl Write>,
     ) -> Result<Sealed, seal::Error> {
+        match (self, opening) {
+            (Self::Card(_, card), None) => seal::seal(identity, card, trust, options, mail, out),
+            (Self::Address(address), None) => {
+                seal::seal_to_address(identity, address, trust, options, mail, out)
+            }
+            (_, Some(opening)) => {
+                seal::seal_with_opening(identity, self.to(), trust, options, mail, out, opening)
+            }
+        }
+    }
+
+    fn to(&self) -> To<'_> {
         match self {
-            Self::Card(_, card) => seal::seal(identity, card, trust, options, mail, out),
-            Self::Address(address) => seal::seal_to_address(identity, address, trust, options, mail, out),
+            Self::Card(_, card) => To::Card(card),
+            Self::Address(address) => To::Address(address),
         }
     }
 }

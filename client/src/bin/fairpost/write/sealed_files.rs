@@ -52,6 +52,32 @@ impl SealedFiles {
         Ok(Self::One(file.map(Destination::find).transpose()?))
     }
 
+    /// The same for the openings of those mails. `outputs` are the command's other results.
+    pub(crate) fn for_openings<'p>(
+        path: &Path,
+        count: usize,
+        inputs: &[&Path],
+        mut outputs: impl Iterator<Item = &'p Path>,
+    ) -> anyhow::Result<Self> {
+        if path.is_dir() {
+            return Ok(Self::Folder { folder: path.to_owned(), extension: "opening", written: Vec::new() });
+        }
+        if count > 1 {
+            return Err(Usage(
+                "several recipients get an opening each: give --opening a directory that exists".to_owned(),
+            )
+            .into());
+        }
+        if outputs.any(|output| std::path::absolute(output).ok() == std::path::absolute(path).ok()) {
+            return Err(Usage("--opening needs a file of its own".to_owned()).into());
+        }
+        not_in_place(path, inputs)?;
+        if path.is_file() {
+            bail!("{} exists, and an opening can't be made again: choose another name", path.display());
+        }
+        Ok(Self::One(Some(Destination::find(path)?)))
+    }
+
     /// Complains before anything is written if two mails would go to one file, or one would replace another.
     pub(crate) fn check(&self, recipients: &[&Address]) -> anyhow::Result<()> {
         for (place, recipient) in recipients.iter().enumerate() {

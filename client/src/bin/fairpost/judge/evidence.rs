@@ -1,0 +1,109 @@
+//! Finds the proof in what a judge was given.
+
+use std::collections::BTreeSet;
+use std::io::{Read as _, Seek as _};
+use std::path::Path;
+
+use anyhow::{Context as _, bail};
+use fairpost::saved::{self, Kind};
+use fairpost::spool::Spool;
+use fairpost::{certificate, mail};
+use fairpost_proto::cbor::Reader;
+use fairpost_proto::proof;
+
+use crate::exit::NoProof;
+use crate::files::{open, shown};
+
+/// What a judge was given.
+#[derive(Default)]
+pub(crate) struct Evidence {
+    /// The proof; or, if there is none, how the file begins: what it is will be said of it.
+    pub(crate) proof: Vec<u8>,
+    /// What else a certificate had inside.
+    pub(crate) sealed: Option<Vec<u8>>,
+    pub(crate) posting: Option<Vec<u8>>,
+    pub(crate) opening: Option<Vec<u8>>,
+    /// The certificate, if it was one.
+    pub(crate) pdf: Option<Vec<u8>>,
+}
+
+impl Evidence {
+    fn bare(proof: Vec<u8>) -> Self {
+        Self { proof, ..Self::default() }
+    }
+}
+
+/// The proof in a file or standard input: bare, in a certificate, or in a mail that was saved there with one of these.
+pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
+    let (mut input, mut bytes) = (open(path)?, Vec::new());
+    let limit = proof::MAX_BYTES as u64 + 1;
+    input.by_ref().take(limit).read_to_end(&mut bytes).with_context(|| shown(path))?;
+    // `pdfdetach` takes posting.cbor out with its tag.
+    let untagged = bytes.strip_prefix(certificate::SELF_DESCRIBED).unwrap_or(&bytes);
+    if Kind::of(untagged) == Some(Kind::Proof) {
+        return Ok(Evidence::bare(untagged.to_vec()));
+    }
+    // It is searched twice.
+    let mut file =
+        Spool::of(bytes.as_slice().chain(input.take(saved::MAX_MAIL))).with_context(|| shown(path))?;
+    let mut found = BTreeSet::new();
+    let searched = saved::pieces(&mut file, |piece| {
+        if Kind::of(&piece.bytes) == Some(Kind::Proof) {
+            found.insert(piece.bytes.clone());
+        }
+    });
+    if let Err(saved::Error::Io(error)) = searched {
+        return Err(anyhow::Error::new(error).context(shown(path)));
+    }
+    match (found.pop_first(), found.len()) {
+        (Some(proof), 0) => return Ok(Evidence::bare(proof)),
+        (Some(_), others) => {
+            bail!("{}: expected one proof, found {}: save the one that is meant", shown(path), others + 1)
+        }
+        (None, _) => {}
+    }
+    file.rewind()?;
+    match certificate::read_with_pdf(&mut file) {
+        Ok(Some((certificate::Contents { proof, sealed, posting, opening, .. }, pdf))) => {
+            Ok(Evidence { proof, sealed, posting, opening, pdf: Some(pdf) })
+        }
+        Ok(None) | Err(certificate::ReadError::Mail(_)) => Ok(Evidence::bare(bytes)),
+        Err(error) => Err(anyhow::Error::new(error).context(shown(path))),
+    }
+}
+
+/// The sealed part of the mail that a proof is about.
+pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
+    let (mut input, mut head, mut part) = (open(path)?, Vec::new(), Spool::new()?);
+    input.by_ref().take(1024).read_to_end(&mut head)?;
+    if Kind::of(&head) == Some(Kind::Opening) {
+        bail!("this is the opening of a mail: give it with --opening");
+    }
+    match mail::find(head.as_slice().chain(input), &mut part) {
+        Err(mail::Error::NoSealedPart { .. }) if !head.is_empty() && Kind::of(&head).is_none() => {
+            bail!("this mail is not sealed. --mail takes the sealed one, as it came, not what it opened to")
+        }
+        found => found?,
+    };
+    part.rewind()?;
+    Ok(part)
+}
+
+/// Why these bytes are no proof. The parser's `error` helps whoever has a damaged one, and nobody who gave the wrong file.
+pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
+    let why = if bytes.is_empty() {
+        "it is empty: `fairpost proof` wrote nothing. Was there a verdict?"
+    } else if let Some(kind @ (Kind::OutlookMail | Kind::Zip | Kind::Encrypted)) = Kind::of(bytes) {
+        kind.described()
+    } else if Kind::of(bytes) == Some(Kind::Opening) {
+        "this is the opening of a mail: give it with --opening, beside a proof or a certificate"
+    } else if bytes.starts_with(b"\xFF\xFE") {
+        "this was a proof, perhaps, and was damaged when it was redirected as a text. Write it anew, with --output"
+    } else if Reader::new(bytes).map().is_err() {
+        // All of a proof is in one map, and no text begins like that.
+        "this is no proof. The sealed mail goes after --mail, the trust file after --cluster"
+    } else {
+        return error.into();
+    };
+    NoProof(why).into()
+}

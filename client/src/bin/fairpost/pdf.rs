@@ -1,0 +1,166 @@
+//! `--pdf` of `fairpost proof` and `fairpost post`: the certificate, and its seal.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use clap::{ArgGroup, Args};
+use fairpost::certificate::{self, Certificate, Language, MAX_SEALED, TimeZone};
+use fairpost::pades::{Key, Sealer};
+use fairpost::{SealedMail, armor, opening, saved};
+use fairpost_proto::ids::ExchangeId;
+use zeroize::Zeroizing;
+
+use crate::exit::Usage;
+use crate::files::{named, open, shown};
+
+/// The longest key or PIN file that is read.
+const MAX_SECRET: u64 = 64 << 10;
+/// Where the PIN is if there is no file. It is no flag, since other users can read command lines.
+const PIN_VARIABLE: &str = "FAIRPOST_PKCS11_PIN";
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("key").args(["seal_key", "pkcs11_module"]).requires("seal_cert"))]
+pub(crate) struct Pdf {
+    /// The certificate's language.
+    #[arg(long, value_name = "LANGUAGE", requires = "pdf", value_parser = languages())]
+    language: Option<Language>,
+    /// Print times in this zone, such as Europe/Rome, instead of UTC.
+    #[arg(long, value_name = "ZONE", requires = "pdf", value_parser = TimeZone::new)]
+    time_zone: Option<TimeZone>,
+    /// Print this subject on the certificate, marked as not proved.
+    #[arg(long, value_name = "TEXT", requires = "pdf")]
+    subject: Option<String>,
+    /// Embed the opening from `fairpost seal --opening`: the certificate then proves what you wrote, and whoever has it can read that.
+    #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
+    pub(crate) opening: Option<PathBuf>,
+    /// Print the URL of a verification page, also as a QR code.
+    #[arg(long, value_name = "URL", requires = "pdf")]
+    verification_page: Option<String>,
+    /// Seal the PDF (PAdES) with this X.509 certificate in PEM, followed by those of its CAs.
+    #[arg(long, value_name = "FILE", requires_all = ["pdf", "key"], value_parser = named())]
+    seal_cert: Option<PathBuf>,
+    /// The seal's private key in PEM: RSA or P-256.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    seal_key: Option<PathBuf>,
+    /// Use a key in an HSM instead, through this PKCS#11 library.
+    #[arg(long, value_name = "FILE", requires_all = ["pkcs11_token", "pkcs11_key"])]
+    pkcs11_module: Option<PathBuf>,
+    /// The label of the token.
+    #[arg(long, value_name = "LABEL", requires = "pkcs11_module")]
+    pkcs11_token: Option<String>,
+    /// The label of the private key.
+    #[arg(long, value_name = "LABEL", requires = "pkcs11_module")]
+    pkcs11_key: Option<String>,
+    /// A file with the token's PIN. Without it the PIN is taken from FAIRPOST_PKCS11_PIN.
+    #[arg(long, value_name = "FILE", requires = "pkcs11_module", value_parser = named())]
+    pkcs11_pin_file: Option<PathBuf>,
+    /// Time-stamp the seal at this RFC 3161 service, and embed the revocation data that the certificates name.
+    #[arg(long, value_name = "URL", requires = "seal_cert")]
+    timestamp_url: Option<String>,
+    /// Neither fetch nor embed revocation data.
+    #[arg(long, requires = "timestamp_url")]
+    no_revocation_data: bool,
+}
+
+fn languages() -> impl clap::builder::TypedValueParser<Value = Language> {
+    PossibleValuesParser::new(Language::ALL.iter().map(|language| language.code()))
+        .map(|code| Language::from_code(&code).unwrap_or_default())
+}
+
+impl Pdf {
+    /// The files that the flags name.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
+        [&self.opening, &self.seal_cert, &self.seal_key, &self.pkcs11_pin_file]
+            .into_iter()
+            .filter_map(Option::as_deref)
+    }
+
+    /// Writes the certificate with `mail` inside if it fits, and seals it if that is asked for.
+    pub(crate) async fn write(
+        &self,
+        certificate: Certificate<'_>,
+        exchange: ExchangeId,
+        mail: Option<&mut SealedMail>,
+    ) -> anyhow::Result<Vec<u8>> {
+        let (sealer, opening) = (self.sealer()?, self.read_opening(exchange)?);
+        let mut certificate = certificate.language(self.language.unwrap_or_default()).describe_mail();
+        if let Some(zone) = &self.time_zone {
+            certificate = certificate.time_zone(zone);
+        }
+        if let Some(subject) = &self.subject {
+            certificate = certificate.subject(subject);
+        }
+        if let Some(opening) = &opening {
+            certificate = certificate.opening(opening);
+        }
+        if let Some(url) = &self.verification_page {
+            certificate = certificate.verification_page(url);
+        }
+        if sealer.is_some() {
+            certificate = certificate.to_be_sealed();
+        }
+        let pdf = match mail.map(|mail| certificate.write_with_mail(mail.part()?)) {
+            Some(Err(certificate::Error::TooLong)) => {
+                say!(
+                    "The sealed mail is too long to be in the certificate: hand it on beside that, for `fairpost verify --mail`."
+                );
+                certificate.write()?
+            }
+            Some(written) => written?,
+            None => certificate.write()?,
+        };
+        match sealer {
+            Some(sealer) => Ok(sealer.seal(pdf).await?),
+            None => Ok(pdf),
+        }
+    }
+
+    fn read_opening(&self, exchange: ExchangeId) -> anyhow::Result<Option<Vec<u8>>> {
+        let Some(path) = &self.opening else { return Ok(None) };
+        let mut found = opening::find(open(path)?, exchange).with_context(|| shown(path))?;
+        if found.size()? > MAX_SEALED as u64 {
+            let message = "the opening is too long to be in a certificate: leave out --opening, and give it to `fairpost verify`";
+            return Err(Usage(message.to_owned()).into());
+        }
+        let mut bytes = Vec::new();
+        found.read_to_end(&mut bytes)?;
+        Ok(Some(bytes))
+    }
+
+    fn sealer(&self) -> anyhow::Result<Option<Sealer>> {
+        let Some(path) = &self.seal_cert else { return Ok(None) };
+        let chain = saved::text(open(path)?).with_context(|| shown(path))?;
+        let mut sealer = Sealer::new(self.key()?, &chain).with_context(|| shown(path))?;
+        if let Some(url) = &self.timestamp_url {
+            sealer = sealer.with_timestamps(url)?;
+        }
+        Ok(Some(if self.no_revocation_data { sealer.without_revocation_data() } else { sealer }))
+    }
+
+    fn key(&self) -> anyhow::Result<Key> {
+        if let Some(path) = &self.seal_key {
+            return Key::from_pem(&read_secret(path)?).with_context(|| shown(path));
+        }
+        let (Some(module), Some(token), Some(key)) =
+            (&self.pkcs11_module, &self.pkcs11_token, &self.pkcs11_key)
+        else {
+            return Err(Usage("--seal-cert requires --seal-key or --pkcs11-module".to_owned()).into());
+        };
+        let pin = match &self.pkcs11_pin_file {
+            Some(path) => read_secret(path)?,
+            None => std::env::var(PIN_VARIABLE).map(Zeroizing::new).map_err(|_| {
+                Usage(format!("the token's PIN is missing: give --pkcs11-pin-file, or set {PIN_VARIABLE}"))
+            })?,
+        };
+        Ok(Key::pkcs11(module, token, key, pin.trim_end_matches(['\r', '\n'])))
+    }
+}
+
+/// A text in whichever encoding an editor saved it.
+fn read_secret(path: &Path) -> anyhow::Result<Zeroizing<String>> {
+    let mut bytes = Zeroizing::new(Vec::new());
+    open(path)?.take(MAX_SECRET).read_to_end(&mut bytes).with_context(|| shown(path))?;
+    Ok(Zeroizing::new(armor::text(&bytes)))
+}

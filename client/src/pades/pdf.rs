@@ -1,0 +1,137 @@
+//! The incremental update that carries a signature (ISO 32000-1 §12.8, ETSI EN 319 142-1).
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use fairpost_proto::ids::Timestamp;
+use lopdf::{Document, IncrementalDocument, Object, Stream, StringFormat, dictionary};
+use ring::digest::{Context, Digest, SHA256};
+
+use super::revocation::ValidationData;
+use super::{Error, der};
+
+/// Stands in the ByteRange until the offsets are known, and is as wide as any of them.
+const PLACEHOLDER: i64 = 9_999_999_999;
+/// The annotation flags Print, which PDF/A requires, and Locked.
+const WIDGET_FLAGS: i64 = 4 | 128;
+
+/// A document that lacks only the signature's bytes.
+pub(super) struct Prepared {
+    bytes: Vec<u8>,
+    /// The hexadecimal string for the signature, with its brackets.
+    gap: Range<usize>,
+    /// Of all but the gap.
+    pub(super) digest: Digest,
+}
+
+/// Appends a signature field with `room` bytes for the signature, and the validation data.
+pub(super) fn prepare(
+    pdf: Vec<u8>,
+    time: Timestamp,
+    room: usize,
+    data: Option<&ValidationData>,
+) -> Result<Prepared, Error> {
+    let (start, unreadable) = (pdf.len(), |error: lopdf::Error| Error::Document(error.to_string()));
+    let document = Document::load_mem(&pdf).map_err(unreadable)?;
+    if document.catalog().map_err(unreadable)?.has(b"AcroForm") {
+        return Err(Error::Document("it already has a signature or a form".to_owned()));
+    }
+    let mut update = IncrementalDocument::create_from(pdf, document);
+    add_field(&mut update, time, room, data).map_err(unreadable)?;
+    let mut bytes = Vec::with_capacity(start + 4 * room);
+    update.save_to(&mut bytes).map_err(|error| Error::Document(error.to_string()))?;
+    drop(update);
+
+    let find = |pattern: String| {
+        let mut windows = bytes.get(start..).unwrap_or_default().windows(pattern.len());
+        let place = windows.position(|window| window == pattern.as_bytes()).map(|place| start + place);
+        place
+            .map(|place| place..place + pattern.len())
+            .ok_or_else(|| Error::Document("a placeholder is missing".to_owned()))
+    };
+    let (gap, offsets) = (
+        find(format!("<{}>", "00".repeat(room)))?,
+        find(format!("{PLACEHOLDER} {PLACEHOLDER} {PLACEHOLDER}"))?,
+    );
+    let text = format!("{} {} {}", gap.start, gap.end, bytes.len() - gap.end);
+    let width = offsets.len();
+    bytes.splice(offsets, format!("{text:width$}").into_bytes());
+    let mut hash = Context::new(&SHA256);
+    [bytes.get(..gap.start), bytes.get(gap.end..)].into_iter().flatten().for_each(|part| hash.update(part));
+    Ok(Prepared { bytes, gap, digest: hash.finish() })
+}
+
+fn add_field(
+    update: &mut IncrementalDocument,
+    time: Timestamp,
+    room: usize,
+    data: Option<&ValidationData>,
+) -> lopdf::Result<()> {
+    let previous = update.get_prev_documents();
+    let catalog = previous.trailer.get(b"Root")?.as_reference()?;
+    let page = previous.page_iter().next().ok_or(lopdf::Error::PageNumberNotFound(1))?;
+    let annotations =
+        previous.get_dictionary(page)?.get_deref(b"Annots", previous).and_then(Object::as_array);
+    let mut annotations = annotations.cloned().unwrap_or_default();
+    update.opt_clone_object_to_new_document(catalog)?;
+    update.opt_clone_object_to_new_document(page)?;
+
+    let document = &mut update.new_document;
+    let signature = document.add_object(dictionary! {
+        "Type" => "Sig",
+        "Filter" => "Adobe.PPKLite",
+        "SubFilter" => "ETSI.CAdES.detached",
+        "M" => Object::string_literal(format!("D:{}Z", der::digits(time))),
+        "ByteRange" => [0, PLACEHOLDER, PLACEHOLDER, PLACEHOLDER].map(Object::Integer).to_vec(),
+        "Contents" => Object::String(vec![0; room], StringFormat::Hexadecimal),
+    });
+    let field = document.add_object(dictionary! {
+        "Type" => "Annot",
+        "Subtype" => "Widget",
+        "FT" => "Sig",
+        "T" => Object::string_literal("Seal"),
+        "V" => signature,
+        "P" => page,
+        "F" => WIDGET_FLAGS,
+        "Rect" => vec![Object::Integer(0); 4],
+    });
+    annotations.push(field.into());
+    document.get_dictionary_mut(page)?.set("Annots", annotations);
+    if let Some(data) = data.filter(|data| !data.ocsp_responses.is_empty() || !data.crls.is_empty()) {
+        let mut store = dictionary! { "Type" => "DSS" };
+        for (key, entries) in
+            [("Certs", &data.certificates), ("OCSPs", &data.ocsp_responses), ("CRLs", &data.crls)]
+        {
+            if !entries.is_empty() {
+                store.set(key, add_streams(document, entries));
+            }
+        }
+        let store = document.add_object(store);
+        document.get_dictionary_mut(catalog)?.set("DSS", store);
+    }
+    let catalog = document.get_dictionary_mut(catalog)?;
+    catalog.set("AcroForm", dictionary! { "Fields" => vec![field.into()], "SigFlags" => 3 });
+    catalog.set(
+        "Extensions",
+        dictionary! { "ESIC" => dictionary! { "BaseVersion" => "1.7", "ExtensionLevel" => 2 } },
+    );
+    Ok(())
+}
+
+fn add_streams(document: &mut Document, entries: &BTreeSet<Vec<u8>>) -> Vec<Object> {
+    entries.iter().map(|der| document.add_object(Stream::new(dictionary! {}, der.clone())).into()).collect()
+}
+
+impl Prepared {
+    pub(super) fn finish(mut self, signature: &[u8]) -> Result<Vec<u8>, Error> {
+        let (digits, start) = (hex::encode(signature), self.gap.start + 1);
+        if digits.len() > self.gap.len() - 2 {
+            return Err(Error::Configuration(format!(
+                "the signature with its time stamp is too long: {} bytes",
+                signature.len()
+            )));
+        }
+        self.bytes.splice(start..start + digits.len(), digits.into_bytes());
+        Ok(self.bytes)
+    }
+}

@@ -1,0 +1,175 @@
+//! Evidence for a court: openings, certificates that tell a mail's story, and seals.
+//!
+//! With `FAIRPOST_KEEP_PDFS` set to a directory, the tests leave their certificates there to be looked at.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's helpers fail as tests do")]
+
+mod opening;
+mod pki;
+mod seal;
+mod slow;
+mod story;
+
+use std::fs;
+use std::io::Cursor;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+
+use fairpost::certificate::Certificate;
+use fairpost::client::{Client, Options};
+use fairpost::seal::{To, seal_with_opening};
+use fairpost::{PostingProof, Proof, SealedMail, Verdict};
+use fairpost_proto::proof::Claim;
+use serde_json::Value;
+use tokio::task::JoinSet;
+
+use crate::support::Behaviour::Honest;
+use crate::support::World;
+
+/// The second attachment is in Latin-1, and its name has markup and a right-to-left override.
+const LETTER: &[u8] = b"From: sender@example.org\r\nMessage-ID: <notice-17@example.org>\r\n\
+    Subject: =?utf-8?q?K=C3=BCndigung_<script>alert(1)</script>_{_$to_}?=\r\n\
+    Content-Type: multipart/mixed; boundary=b\r\n\r\n\
+    --b\r\n\r\nYour lease ends. /ByteRange [0 1 2 3]\r\n\
+    --b\r\nContent-Type: application/pdf; name=notice.pdf\r\nContent-Transfer-Encoding: base64\r\n\r\nYWJj\r\n\
+    --b\r\nContent-Type: text/plain; charset=iso-8859-1\r\nContent-Transfer-Encoding: quoted-printable\r\n\
+    Content-Disposition: attachment; filename*=utf-8''%3Cb%3E%E2%80%AEfdp.exe\r\n\r\ngr=FC=DFe\r\n--b--\r\n";
+
+/// [`LETTER`], sealed and posted in a running cluster.
+struct Case {
+    world: Arc<World>,
+    folder: PathBuf,
+    sealed: Vec<u8>,
+    opening: Vec<u8>,
+    posting: PostingProof,
+    _nodes: Arc<JoinSet<()>>,
+}
+
+impl Case {
+    async fn new() -> Self {
+        let world = World::new();
+        let nodes = Arc::new(world.serve([Honest; 4]));
+        Self::post(world.write_files(), world, nodes).await
+    }
+
+    /// Another mail in the same cluster.
+    async fn another(&self) -> Self {
+        Self::post(self.folder.clone(), Arc::clone(&self.world), Arc::clone(&self._nodes)).await
+    }
+
+    async fn post(folder: PathBuf, world: Arc<World>, nodes: Arc<JoinSet<()>>) -> Self {
+        let (mut sealed, mut opening, card) = (Vec::new(), Vec::new(), world.card());
+        let (to, mail) = (To::Card(&card), Cursor::new(LETTER));
+        seal_with_opening(
+            &world.sender,
+            to,
+            &world.trust,
+            Default::default(),
+            mail,
+            &mut sealed,
+            &mut opening,
+        )
+        .unwrap();
+        let client = Client::new(world.trust.clone(), Options::default()).unwrap();
+        let posting =
+            client.post(&world.sender, &SealedMail::read(sealed.as_slice()).unwrap()).await.unwrap();
+        Self { world, folder, sealed, opening, posting, _nodes: nodes }
+    }
+
+    fn proof(&self, verdict: Verdict) -> Proof {
+        self.world.proof(&SealedMail::read(self.sealed.as_slice()).unwrap(), verdict, Claim::Verdict)
+    }
+
+    /// A certificate with posting and opening.
+    fn certificate<'c>(&'c self, proof: &'c Proof) -> Certificate<'c> {
+        Certificate::new(proof, &self.world.trust)
+            .posting(&self.posting)
+            .opening(&self.opening)
+            .describe_mail()
+    }
+
+    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        fs::write(self.folder.join(name), bytes).unwrap();
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.folder.join(name)).unwrap()
+    }
+
+    fn fairpost(&self, line: &str) -> Outcome {
+        run(&self.folder, env!("CARGO_BIN_EXE_fairpost"), line)
+    }
+
+    /// Exit code and JSON of `fairpost verify` for this file.
+    fn verify(&self, file: &[u8], flags: &str) -> (i32, Value) {
+        self.write("given", file);
+        let outcome = self.fairpost(&format!("verify -o json {flags} given"));
+        (outcome.code, serde_json::from_str(&outcome.stdout).unwrap_or(Value::String(outcome.stderr)))
+    }
+
+    /// The words on all pages.
+    fn words(&self, pdf: &[u8]) -> String {
+        self.write("words.pdf", pdf);
+        run(&self.folder, "pdftotext", "-raw words.pdf -")
+            .expect(0)
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+}
+
+struct Outcome {
+    code: i32,
+    stdout: String,
+    stderr: String,
+}
+
+impl Outcome {
+    /// All output, if the exit code is `code`.
+    #[track_caller]
+    fn expect(self, code: i32) -> String {
+        assert_eq!(self.code, code, "{}{}", self.stdout, self.stderr);
+        self.stdout + &self.stderr
+    }
+}
+
+fn run(folder: &Path, program: impl AsRef<Path>, line: &str) -> Outcome {
+    let program = program.as_ref();
+    let mut command = Command::new(program);
+    command.args(line.split_whitespace()).current_dir(folder).stdin(Stdio::null());
+    command.env("SOFTHSM2_CONF", folder.join("softhsm2.conf")).env("FAIRPOST_OFFLINE", "1");
+    command.env("FAIRPOST_CLUSTER", "cluster.trust").env("FAIRPOST_IDENTITY", "sender.id");
+    let output = tokio::task::block_in_place(|| command.output());
+    assert!(output.is_ok(), "this needs {}, which `tools/setup test` installs", program.display());
+    let (output, text) = (output.unwrap(), |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
+    Outcome {
+        code: output.status.code().unwrap(),
+        stdout: text(&output.stdout),
+        stderr: text(&output.stderr),
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, expected: &[&str]) {
+    for part in expected {
+        assert!(text.contains(part), "{part:?} is missing: {text}");
+    }
+}
+
+fn keep(name: &str, bytes: &[u8]) {
+    if let Some(folder) = std::env::var_os("FAIRPOST_KEEP_PDFS") {
+        fs::write(Path::new(&folder).join(name), bytes).unwrap();
+    }
+}
+
+/// A mail with this attachment.
+fn attached(file: &[u8]) -> Vec<u8> {
+    let mail = mail_builder::MessageBuilder::new().subject("Posted").text_body("See the attachment.");
+    mail.attachment("application/octet-stream", "file", file).write_to_vec().unwrap()
+}
+
+/// `bytes` with the first `old` replaced.
+fn replaced(bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
+    let place = bytes.windows(old.len()).position(|window| window == old).unwrap();
+    [&bytes[..place], new, &bytes[place + old.len()..]].concat()
+}

@@ -1,0 +1,258 @@
+//! PAdES seals, tried with SoftHSM2, OpenSSL's services, pyHanko and pdfsig.
+
+use std::fs;
+use std::path::Path;
+
+use fairpost::Verdict;
+use fairpost::pades::testing::TimestampServer;
+use fairpost::pades::{self, Key, Sealer, Status, TrustedCas};
+use lopdf::{Document, IncrementalDocument};
+
+use super::pki::{P256, Pki, RSA};
+use super::story::branded;
+use super::{Case, Outcome, assert_has, attached, keep, replaced, run};
+
+const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
+
+fn pyhanko(case: &Case, line: &str) -> Outcome {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
+    run(&case.folder, target.join("pyhanko/bin/python"), &format!("-m pyhanko {line}"))
+}
+
+/// Whether pyHanko, pdfsig and `fairpost verify` accept the seal under `ca.pem`.
+fn accepted(case: &Case, pdf: &[u8]) -> [bool; 3] {
+    let ours = case.verify(pdf, "--seal-ca ca.pem").0 == 0;
+    let said =
+        pyhanko(case, "sign validate --trust ca.pem --trust-replace --no-revocation-check given").stdout;
+    let poppler = run(&case.folder, "pdfsig", "-nocert given").stdout;
+    let is_whole = poppler.contains("Signature is Valid") && poppler.contains("- Total document signed");
+    [said.contains("INTACT:TRUSTED") && said.contains("UNTOUCHED"), is_whole, ours]
+}
+
+fn sealer(pki: &Pki, name: &str) -> Sealer {
+    let key = Key::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
+    Sealer::new(key, &pki.read(&format!("{name}.chain"))).unwrap()
+}
+
+fn unsealed(case: &Case) -> Vec<u8> {
+    branded(case.certificate(&case.proof(Verdict::Expired)).to_be_sealed(), &case.sealed)
+}
+
+/// Makes the token "provider" in SoftHSM2, with these keys.
+fn token(case: &Case, keys: &[&str]) {
+    fs::create_dir(case.folder.join("tokens")).unwrap();
+    case.write("softhsm2.conf", format!("directories.tokendir = {}/tokens\n", case.folder.display()));
+    run(&case.folder, "softhsm2-util", "--init-token --free --label provider --pin 1234 --so-pin 5678")
+        .expect(0);
+    for (id, key) in keys.iter().enumerate() {
+        let line = format!("--import {key}.key --token provider --pin 1234 --label {key} --id 0{id}");
+        run(&case.folder, "softhsm2-util", &line).expect(0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn validators_accept_a_seal_from_an_hsm() {
+    let case = Case::new().await;
+    let pki = Pki::start(&case.folder).await;
+    pki.issue("rsa", RSA, "-extensions ocsp");
+    pki.issue("p256", P256, "-extensions crl");
+    token(&case, &["rsa", "p256"]);
+    case.write("pin", "\u{FEFF}1234\r\n");
+    case.write("sealed", &case.sealed);
+    case.fairpost("withdraw sealed").expect(0);
+    let proof = |certificate: &str, token: &str, key: &str| {
+        let hsm = format!(
+            "--pkcs11-module {SOFTHSM} --pkcs11-token {token} --pkcs11-key {key} --pkcs11-pin-file pin"
+        );
+        let url = &pki.url;
+        case.fairpost(&format!("proof --pdf --seal-cert {certificate}.chain {hsm} --timestamp-url {url}/tsa --output out.pdf sealed"))
+    };
+    for key in ["rsa", "p256"] {
+        proof(key, "provider", key).expect(0);
+        let pdf = case.read("out.pdf");
+        keep(&format!("hsm-{key}.pdf"), &pdf);
+        assert_eq!(accepted(&case, &pdf), [true; 3], "{key}");
+        let seal = &case.verify(&attached(&pdf), "--seal-ca ca.pem").1["seal"];
+        assert_eq!((&seal["status"], &seal["signer"]), (&"trusted".into(), &format!("CN={key}").into()));
+        assert_eq!((&seal["timestamp_trusted"], &seal["revocation_data"]), (&true.into(), &true.into()));
+        // Without a network, and with revocation data required for the signer and the time-stamp service.
+        case.write("long_term.py", include_str!("long_term.py"));
+        let python = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("pyhanko/bin/python");
+        run(&case.folder, python, "long_term.py out.pdf ca.pem").expect(0);
+    }
+    assert_has(&proof("rsa", "unplugged", "rsa").expect(75), &["has no token"]);
+    assert_has(&proof("rsa", "provider", "other").expect(1), &["has 0 private keys"]);
+    pki.issue("second", RSA, "-extensions ocsp");
+    assert_has(&proof("second", "provider", "rsa").expect(1), &["does not belong to the key"]);
+    case.write("pin", "4321");
+    assert_has(&proof("rsa", "provider", "rsa").expect(1), &["rejected the PIN"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_changed_letter_is_noticed() {
+    let case = Case::new().await;
+    let pki = Pki::start(&case.folder).await;
+    pki.issue("seal", P256, "-extensions ocsp");
+    let sealer = sealer(&pki, "seal").with_timestamps(&format!("{}/tsa", pki.url)).unwrap();
+    // With the pages uncompressed, a letter can be changed in place.
+    let (mut document, mut plain) = (Document::load_mem(&unsealed(&case)).unwrap(), Vec::new());
+    document.decompress();
+    document.save_to(&mut plain).unwrap();
+    let pdf = sealer.seal(plain).await.unwrap();
+    assert_eq!(accepted(&case, &pdf), [true; 3]);
+
+    let page = document.get_page_contents(document.page_iter().next().unwrap())[0];
+    let mut stream = document.get_object(page).unwrap().as_stream().unwrap().clone();
+    let content = stream.content.clone();
+    stream.set_content(replaced(&content, b"(\\000\\001", b"(\\000\\002"));
+    let in_place = replaced(&pdf, &content, &stream.content);
+    let (mut update, mut appended) = (IncrementalDocument::load_from(pdf.as_slice()).unwrap(), Vec::new());
+    update.new_document.set_object(page, stream);
+    update.save_to(&mut appended).unwrap();
+    for changed in [in_place, appended] {
+        assert_ne!(case.words(&changed), case.words(&pdf));
+        assert_eq!(accepted(&case, &changed), [false; 3]);
+        let (code, found) = case.verify(&changed, "");
+        assert_eq!((code, &found["valid"], &found["seal"]["status"]), (4, &true.into(), &"broken".into()));
+        assert_has(&case.fairpost("verify given").expect(4), &["changed after it was sealed"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_reports_the_seal_apart() {
+    let case = Case::new().await;
+    let (own, other, tsa) = (
+        pades::generate("Example Post").unwrap(),
+        pades::generate("Other").unwrap(),
+        TimestampServer::start().await,
+    );
+    case.write("ca.pem", format!("{}{}", own.ca_pem, tsa.ca_pem()).replace('\n', "\r\n"));
+    case.write("other.pem", &other.ca_pem);
+    let sealer = Sealer::new(Key::from_pem(&own.key_pem).unwrap(), &own.chain_pem)
+        .unwrap()
+        .with_timestamps(tsa.url())
+        .unwrap();
+    let plain = unsealed(&case);
+    let pdf = sealer.seal(plain.clone()).await.unwrap();
+    keep("sealed.pdf", &pdf);
+    keep("sealed.trust", &case.read("cluster.trust"));
+    assert_eq!(accepted(&case, &pdf), [true; 3]);
+    assert!(!sealer.seal(pdf.clone()).await.unwrap_err().is_temporary());
+
+    let mut saved_again = Vec::new();
+    Document::load_mem(&pdf).unwrap().save_to(&mut saved_again).unwrap();
+    let stamp = pades::verify(&pdf, &TrustedCas::default()).timestamp.unwrap().to_string();
+    let year = |year: &str| hex::encode([b"\x18\x0F", year.as_bytes()].concat());
+    let backdated = replaced(&pdf, year(&stamp[..4]).as_bytes(), year("2001").as_bytes());
+    for (pdf, flags, code, status) in [
+        (&pdf, "", 0, "intact"),
+        (&[b"\r\n", &pdf[..], b"\r\n"].concat(), "--seal-ca ca.pem", 0, "trusted"),
+        (&pdf, "--seal-ca other.pem", 4, "untrusted"),
+        (&plain, "", 0, "none"),
+        (&plain, "--seal-ca ca.pem", 4, "none"),
+        (&saved_again, "", 4, "broken"),
+        (&pdf[..pdf.len() - 7].to_vec(), "", 4, "broken"),
+        (&backdated, "", 4, "broken"),
+    ] {
+        let (found_code, found) = case.verify(pdf, flags);
+        assert_eq!(
+            (found_code, &found["seal"]["status"], &found["valid"]),
+            (code, &status.into(), &true.into()),
+            "{found}"
+        );
+    }
+    assert_eq!(case.verify(&pdf[..pdf.len() / 3], "").0, 4);
+    assert_eq!(case.verify(&case.posting.to_bytes(), "--seal-ca ca.pem").0, 64);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outages_differ_from_misconfiguration() {
+    let case = Case::new().await;
+    let (pki, pdf, tsa) = (Pki::start(&case.folder).await, unsealed(&case), TimestampServer::start().await);
+    for (name, options) in
+        [("ocsp", "-extensions ocsp"), ("crl", "-extensions crl"), ("down", "-extensions down")]
+    {
+        pki.issue(name, P256, options);
+    }
+    pki.issue("expired", P256, "-extensions ocsp -startdate 20200101000000Z -enddate 20210101000000Z");
+    let at =
+        |name: &str, path: &str| sealer(&pki, name).with_timestamps(&format!("{}/{path}", pki.url)).unwrap();
+    let fails = async |sealer: Sealer, is_temporary: bool, cause: &str| {
+        let error = sealer.seal(pdf.clone()).await.unwrap_err();
+        assert!(error.is_temporary() == is_temporary && error.to_string().contains(cause), "{error:?}");
+    };
+    at("down", "tsa").without_revocation_data().check().await.unwrap();
+    fails(at("down", "replay").without_revocation_data(), true, "it is for other data").await;
+    fails(at("down", "tsa"), true, "the OCSP responder").await;
+    fails(at("ocsp", "html"), true, "not an RFC 3161 response").await;
+    fails(at("ocsp", "typo"), false, "HTTP 404").await;
+    fails(at("expired", "tsa"), false, "expired at 2021-01-01").await;
+    for name in ["ocsp", "crl"] {
+        pki.openssl(&format!("ca -config openssl.cnf -revoke {name}.pem"));
+        fails(at(name, "tsa"), false, "is revoked").await;
+    }
+
+    let sealer = sealer(&pki, "down").with_timestamps(tsa.url()).unwrap().without_revocation_data();
+    tsa.set_down(true);
+    fails(sealer.clone(), true, "HTTP 503").await;
+    tsa.set_down(false);
+    for offset in [-7200, 7200] {
+        tsa.set_clock_offset(offset);
+        fails(sealer.clone(), true, "this machine's clock says").await;
+    }
+    tsa.set_clock_offset(0);
+    assert_eq!(
+        pades::verify(&sealer.seal(pdf.clone()).await.unwrap(), &TrustedCas::default()).status,
+        Status::Intact
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seals_made_by_pyhanko_are_judged() {
+    let case = Case::new().await;
+    let (pki, tsa) = (Pki::start(&case.folder).await, TimestampServer::start().await);
+    pki.issue("valid", RSA, "-extensions ocsp");
+    pki.issue("expired", P256, "-extensions ocsp -startdate 20200101000000Z -enddate 20210101000000Z");
+    case.write("plain.pdf", unsealed(&case));
+    for (name, offset, status, cause) in [
+        ("valid", 0, Status::Trusted, ""),
+        ("valid", 86_400, Status::Broken, "its time stamp says"),
+        ("expired", 0, Status::Broken, "its certificate was expired"),
+    ] {
+        tsa.set_clock_offset(offset);
+        let key = format!("pemder --key {name}.key --cert {name}.pem --no-pass plain.pdf out.pdf");
+        pyhanko(&case, &format!("sign addsig --field Seal --use-pades --timestamp-url {} {key}", tsa.url()))
+            .expect(0);
+        let report =
+            pades::verify(&case.read("out.pdf"), &TrustedCas::from_pem(&pki.read("ca.pem")).unwrap());
+        assert!(
+            report.status == status && report.problem.as_deref().unwrap_or_default().contains(cause),
+            "{report:?}"
+        );
+        assert!(!report.is_timestamp_trusted);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_files_are_read_as_saved() {
+    let folder = tempfile::tempdir().unwrap();
+    let pki = Pki::start(folder.path()).await;
+    for (name, key) in [("rsa", RSA), ("p256", P256)] {
+        pki.issue(name, key, "-extensions ocsp");
+        pki.openssl(&format!("pkey -in {name}.key -traditional -out old.key"));
+        let key = Key::from_pem(&format!("\u{FEFF}{}", pki.read("old.key").replace('\n', "\r\n"))).unwrap();
+        let root_first = pki.read("ca.pem") + &pki.read(&format!("{name}.pem"));
+        Sealer::new(key.clone(), &root_first).unwrap().check().await.unwrap();
+        assert_has(
+            &Sealer::new(key, &pki.read("tsa.chain")).unwrap_err().to_string(),
+            &["does not belong to the key"],
+        );
+    }
+    pki.openssl("pkey -in p256.key -aes128 -passout pass:secret -out encrypted.key");
+    pki.openssl("genpkey -algorithm ed25519 -out ed25519.key");
+    for (file, cause) in
+        [("encrypted.key", "is encrypted"), ("ed25519.key", "neither RSA"), ("ca.pem", "no PRIVATE KEY")]
+    {
+        assert_has(&Key::from_pem(&pki.read(file)).unwrap_err().to_string(), &[cause]);
+    }
+}
