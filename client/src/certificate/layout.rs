@@ -16,7 +16,7 @@ const RIGHT: f32 = PAGE.0 - MARGIN;
 const BOTTOM: f32 = PAGE.1 - MARGIN;
 /// Where values begin, beside their names; and events, beside their times.
 const VALUES: f32 = MARGIN + 138.0;
-const EVENTS: f32 = MARGIN + 288.0;
+const EVENTS: f32 = MARGIN + 256.0;
 /// From one line to the next, in sizes of its letters.
 const LEADING: f32 = 1.36;
 /// The most lines of one value, and of one sentence.
@@ -188,7 +188,7 @@ impl<'f> Pen<'f> {
         self.y += 10.0 * self.scale;
         self.make_room(80.0);
         let (first, top) = (self.layout.last_page, self.y);
-        self.y -= 5.0 * self.scale;
+        self.y += self.scale * if matches!(blocks.first(), Some(Block::Heading(_))) { -5.0 } else { 4.0 };
         blocks.iter().for_each(|block| self.set(block));
         self.y += 7.0 * self.scale;
         let last = self.layout.last_page;

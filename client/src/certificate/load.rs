@@ -4,7 +4,10 @@
 //! So it runs on a separate thread, which is abandoned when its time is over and stops at its next object.
 
 use std::cell::Cell;
+use std::fs;
+use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -37,8 +40,11 @@ impl Budget {
     ) -> Result<T, ReadError> {
         let allowed = self.0 + Duration::from_micros(bytes as u64 / 100);
         let (sender, receiver) = mpsc::channel();
-        let (started, processor) = (Instant::now(), processor_time(ClockId::ProcessCPUTime));
+        let (started, before) = (Instant::now(), processor_time(ClockId::ProcessCPUTime));
+        let task = Arc::new(OnceLock::new());
+        let own_task = Arc::clone(&task);
         thread::Builder::new().stack_size(8 << 20).spawn(move || {
+            own_task.get_or_init(|| fs::canonicalize("/proc/thread-self").ok());
             let result = work(Loader { allowed });
             drop(sender.send((result, processor_time(ClockId::ThreadCPUTime))));
         })?;
@@ -54,7 +60,11 @@ impl Budget {
                 Err(RecvTimeoutError::Disconnected) => return Err(ReadError::TooSlow),
                 // Waiting for a processor on a busy machine is not the file's fault.
                 Err(RecvTimeoutError::Timeout) => {
-                    let used = processor_time(ClockId::ProcessCPUTime).saturating_sub(processor);
+                    let used = match task.get() {
+                        None => Duration::ZERO,
+                        Some(Some(task)) => thread_time(task).unwrap_or_default(),
+                        Some(None) => processor_time(ClockId::ProcessCPUTime).saturating_sub(before),
+                    };
                     if used.min(started.elapsed()) > allowed {
                         return Err(ReadError::TooSlow);
                     }
@@ -62,6 +72,14 @@ impl Budget {
             }
         }
     }
+}
+
+/// The processor time of another thread, from its directory in `/proc`: `utime` and `stime` of proc_pid_stat(5).
+fn thread_time(task: &Path) -> Option<Duration> {
+    let stat = fs::read_to_string(task.join("stat")).ok()?;
+    let fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    // Linux reports them in hundredths of a second.
+    Some(Duration::from_millis(10 * fields.map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<u64>>()?))
 }
 
 fn processor_time(clock: ClockId) -> Duration {

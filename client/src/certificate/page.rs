@@ -207,14 +207,17 @@ impl Page<'_> {
             );
             rows.extend(authentication.name.clone().map(|name| self.row("verified-name", name)));
         }
-        let mut blocks = vec![Block::Heading(texts.get("stated"))];
+        // A subject alone is the sender's statement, and says so itself.
+        let has_provider = facts.authentication.is_some() || !self.options.events.is_empty();
+        let mut blocks: Vec<_> =
+            has_provider.then(|| Block::Heading(texts.get("stated"))).into_iter().collect();
         if !self.options.events.is_empty() {
             blocks.push(Block::TimeLine(self.time_line()));
         }
         if !rows.is_empty() {
             blocks.push(Block::Rows(rows));
         }
-        (blocks.len() > 1).then_some(Block::Tinted(blocks))
+        (!blocks.is_empty()).then_some(Block::Tinted(blocks))
     }
 
     fn time_line(&self) -> Vec<Row> {
@@ -236,7 +239,9 @@ impl Page<'_> {
             gap.map(|event| (event.time, texts.with("more-events", &[("count", &omitted.to_string())]))),
         );
         let proved = |id: &str| texts.with("event-proved", &[("event", &texts.get(id))]);
-        lines.extend(facts.posted.map(|time| (time, proved("posted-heading"))));
+        // A proof of posting can be taken after a quick verdict, which then is the earlier evidence of the mail.
+        let posted = facts.posted.map(|time| facts.verdict.map_or(time, |(_, recorded)| time.min(recorded)));
+        lines.extend(posted.map(|time| (time, proved("posted-heading"))));
         lines.extend(facts.verdict.map(|(_, time)| (time, proved(&format!("{}-time", self.outcome())))));
         lines.sort_by_key(|(time, _)| *time);
         lines.into_iter().map(|(time, value)| Row { name: self.moment(time), value }).collect()

@@ -3,17 +3,18 @@
 import { ascii, type Bytes, utf8 } from "./bytes.ts";
 import { checking, Rejection } from "./errors.ts";
 import { trustBlocks } from "./files/armor.ts";
-import { findEvidence, findSealed, findTrust } from "./files/find.ts";
+import { findContent, findEvidence, findTrust } from "./files/find.ts";
 import { Budget, MAX_FILE } from "./files/limits.ts";
 import { verifyMisconduct } from "./protocol/misconduct.ts";
+import { checkOpening, exchangeOf } from "./protocol/opening.ts";
 import { verifyPosting } from "./protocol/posting.ts";
 import { parseTrust, type Trust } from "./protocol/trust.ts";
 import { verifyVerdict } from "./protocol/verdict.ts";
 import { clusterFacts } from "./protocol/view.ts";
-import type { Finding, Report, Request, Slot } from "./report.ts";
+import type { Finding, Report, Request, Slot, VerdictFinding } from "./report.ts";
 
 export async function judge({ files, providerTrust }: Request): Promise<Report> {
-  const report: Report = { trusted: [], outcome: undefined, isPdf: false };
+  const report: Report = { trusted: [], outcome: undefined };
   let slot: Slot = "trust";
   try {
     const trusted = await loadTrust(files.trust, providerTrust);
@@ -21,11 +22,20 @@ export async function judge({ files, providerTrust }: Request): Promise<Report> 
     if (!files.evidence) return report;
     slot = "evidence";
     const evidence = findEvidence(await read(files.evidence));
-    report.isPdf = evidence.isPdf;
+    report.seal = evidence.seal;
     slot = "mail";
-    const sealed = files.mail ? findSealed(await read(files.mail)) : evidence.sealed;
+    const content = files.mail && findContent(await read(files.mail));
     slot = "evidence";
-    report.outcome = await verify(evidence.proof, trusted, sealed);
+    const finding = await verify(evidence.proof, trusted, content?.sealed ?? evidence.sealed);
+    if (finding.kind === "verdict" && evidence.posting)
+      finding.posted = await postedTime(evidence.posting, trusted, finding);
+    if (finding.kind !== "misconduct") {
+      const given = content?.openings.find((one) => exchangeOf(one) === finding.exchange) ?? content?.openings[0];
+      const opening = given ?? evidence.opening;
+      if (given) slot = "mail";
+      if (opening) finding.committed = await checking("commitment", () => checkOpening(opening, finding));
+    }
+    report.outcome = finding;
   } catch (error) {
     const [cause, detail] =
       error instanceof Rejection ? [error.reason, error.message] : ["failure" as const, String(error)];
@@ -45,6 +55,15 @@ function verify(proof: Bytes, trusted: Trust[], sealed: Bytes | undefined): Prom
   if (format.startsWith("fairpost/posted/")) return verifyPosting(proof, trusted, sealed);
   if (format.startsWith("fairpost/misconduct/")) return verifyMisconduct(proof, trusted);
   return verifyVerdict(proof, trusted, sealed);
+}
+
+/** Whatever is wrong with the posting, it does not refute the verdict. */
+async function postedTime(posting: Bytes, trusted: Trust[], verdict: VerdictFinding): Promise<number> {
+  const { exchange, time } = await verifyPosting(posting, trusted).catch((error: unknown) => {
+    throw error instanceof Rejection ? new Rejection("otherPosting", error.message) : error;
+  });
+  if (exchange !== verdict.exchange) throw new Rejection("otherPosting", "it is for another exchange");
+  return time;
 }
 
 async function read(file: Blob): Promise<Bytes> {

@@ -7,7 +7,7 @@ import type { Cause } from "./errors.ts";
 export const VERDICTS = ["released", "withdrawn", "refused", "expired"] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
-/** The page's inputs: the arguments `--cluster`, PROOF and `--mail` of `fairpost verify`. */
+/** The page's inputs: the arguments `--cluster`, PROOF, and `--mail` or `--opening` of `fairpost verify`. */
 export const SLOTS = ["trust", "evidence", "mail"] as const;
 export type Slot = (typeof SLOTS)[number];
 
@@ -31,10 +31,30 @@ export interface MailFacts {
   created: number;
   expires: number;
   exchange: string;
+  /** The digest of salt and mail that the sender signed. */
+  commitment: Uint8Array;
+  /** The mail from an opening that matches the commitment. */
+  committed?: ShownMail;
 }
 
+export interface ShownMail {
+  mail: Uint8Array;
+  sha256: string;
+}
+
+export const METHODS = ["email-code", "passphrase", "sms-code", "openid-connect"] as const;
+
+/** What the recipient's CA states in the certificate. */
+export interface Authentication {
+  method: (typeof METHODS)[number];
+  name: string | undefined;
+}
+
+/** Of a PDF. The page cannot confirm a seal: see files/seal.ts. */
+export type Seal = "none" | "unchecked" | "broken";
+
 export type Content =
-  | { state: "shown"; mail: Uint8Array; sha256: string }
+  | ({ state: "shown" } & ShownMail)
   /** The sealed mail was not given. */
   | { state: "absent" }
   /** The proof does not disclose the lock. */
@@ -49,6 +69,9 @@ export interface VerdictFinding extends MailFacts {
   time: number;
   /** Absent if the recipient signed nothing. */
   recipientCa: string | undefined;
+  authentication: Authentication | undefined;
+  /** From a proof of posting in the same certificate. */
+  posted?: number;
   cluster: ClusterFacts;
   servers: string[];
   content: Content;
@@ -87,5 +110,6 @@ export interface Report {
   trusted: ClusterFacts[];
   /** Absent while there is nothing to verify. */
   outcome: Finding | Problem | undefined;
-  isPdf: boolean;
+  /** Absent unless the proof was in a PDF. */
+  seal?: Seal;
 }

@@ -5,11 +5,11 @@ import { createHash } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 
-import { findSealed } from "../src/files/find.ts";
 import { agreed, exitCode } from "./command.ts";
 import {
   armored,
   file,
+  findSealed,
   outcomeOf,
   PDF,
   PEOPLE,

@@ -143,6 +143,24 @@ describe("in Chromium", () => {
     });
   });
 
+  test("shows an unanswered mail from a sealed certificate", async () => {
+    const [trust, evidence] = [given.input("sealed.trust"), given.input("sealed.pdf")];
+    await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
+      await give(page, { trust, evidence });
+      assert.equal(await banner(page), "proved: Not accepted in time");
+      assert.match(await row(page, "Posted no later than"), /2026/);
+      assert.equal(await row(page, "Subject"), "Kündigung <script>alert(1)</script> { $to }");
+      assert.match(await page.innerText("#result ul"), /^that the mail arrived;\s+that the sealed mail would have/);
+      const [download] = await Promise.all([page.waitForEvent("download"), page.click("a[download]")]);
+      assert.match(readFileSync(await download.path(), "latin1"), /^From: .*Your lease ends/s);
+      await picture(page, "unanswered");
+      await page.click("nav [lang=it]");
+      await give(page, { trust, evidence: Buffer.concat([evidence, given.binary("% changed")]) });
+      assert.match(await banner(page), /^invalid: Il PDF è stato modificato/);
+      await picture(page, "broken-seal");
+    });
+  });
+
   test("markup stays text, on a German phone", async () => {
     // Made by `fairpost proof --pdf` on a cluster whose name, like the mail's subject, has markup and an override.
     const [trust, evidence] = ["trust", "pdf"].map((type) => file(`client/verify-page/test/inputs/markup.${type}`));

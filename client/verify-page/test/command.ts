@@ -17,6 +17,8 @@ const FAIRPOST = resolve(
 interface Sheet {
   steps?: { name: string; result: string }[];
   finding?: Record<string, unknown>;
+  posting?: { posted: string } | null;
+  seal?: { status: string } | null;
   [field: string]: unknown;
 }
 
@@ -42,7 +44,10 @@ export function fairpostVerify(files: Files, wantsMail = false): Answer {
   const cwd = mkdtempSync(join(tmpdir(), "verify-page-"));
   try {
     for (const slot of ["trust", "evidence", "mail"] as const) writeFileSync(join(cwd, slot), files[slot] ?? "");
-    const options = [...(files.mail ? ["--mail", "mail"] : []), ...(wantsMail ? ["--output", "opened"] : [])];
+    const options = [
+      ...(files.mail ? [files.isOpening ? "--opening" : "--mail", "mail"] : []),
+      ...(wantsMail ? ["--output", "opened"] : []),
+    ];
     const { status, stdout } = spawnSync(
       FAIRPOST,
       ["verify", "-o", "json", "--cluster", "trust", ...options, "evidence"],
@@ -61,7 +66,8 @@ export function fairpostVerify(files: Files, wantsMail = false): Answer {
 /** Requires the same result from both: the same facts and mail, or a rejection at the same step. */
 export async function agreed(name: string, files: Files): Promise<Finding | Problem> {
   const outcome = await outcomeOf(files);
-  const { code, sheet, mail } = fairpostVerify(files, summary(outcome) === "shown");
+  const committed = "committed" in outcome ? outcome.committed : undefined;
+  const { code, sheet, mail } = fairpostVerify(files, summary(outcome) === "shown" || !!committed);
   const message = `${name}: the page says ${outcome.kind === "problem" ? JSON.stringify(outcome) : summary(outcome)}`;
   if (outcome.kind === "problem") {
     // The command ends with 1 where it finds no single proof, mail or trust file.
@@ -76,6 +82,13 @@ export async function agreed(name: string, files: Files): Promise<Finding | Prob
     assert.deepEqual(value, theirs[field], `${name}: ${field}`);
   if (outcome.kind === "verdict" && outcome.content.state === "shown")
     assert.ok(mail?.equals(outcome.content.mail), name);
+  assert.equal(!!sheet.commitment, !!committed, name);
+  if (committed) assert.ok(mail?.equals(committed.mail), name);
+  if (outcome.kind === "verdict") {
+    assert.equal(outcome.posted, sheet.posting ? Date.parse(sheet.posting.posted) : undefined, name);
+    const stated = outcome.authentication && { ...outcome.authentication, name: outcome.authentication.name ?? null };
+    assert.deepEqual(stated ?? null, sheet.authentication, name);
+  }
   if (outcome.kind === "misconduct") {
     const { culprit } = outcome;
     const expected = typeof culprit === "string" ? `${culprit} (identity` : `at least ${culprit} members`;

@@ -6,11 +6,11 @@ import { test } from "node:test";
 import { deflateSync } from "node:zlib";
 
 import { MIB } from "../src/bytes.ts";
-import { findEvidence, findSealed } from "../src/files/find.ts";
+import { findEvidence } from "../src/files/find.ts";
 import { Budget, MAX_PDF } from "../src/files/limits.ts";
 import { agreed } from "./command.ts";
 import { attached, emptyBlocks, type PdfObject, pdfWith, stream, updated } from "./pdfs.ts";
-import { binary, file, outcomeOf, PDF, PEOPLE, PROOF, SEALED_MAIL, summary, TRUST } from "./support.ts";
+import { findSealed, binary, file, outcomeOf, PDF, PEOPLE, PROOF, SEALED_MAIL, summary, TRUST } from "./support.ts";
 
 const SEALED = findSealed(SEALED_MAIL);
 const FLATE = "/Filter /FlateDecode";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { findEvidence, findSealed, findTrust } from "../src/files/find.ts";
+import { findEvidence, findTrust } from "../src/files/find.ts";
 import { MAX_FILE } from "../src/files/limits.ts";
 import { subjectOf } from "../src/files/subject.ts";
 import { judge } from "../src/judge.ts";
@@ -11,7 +11,7 @@ import { agreed, fairpostVerify } from "./command.ts";
 import { pdfWith } from "./pdfs.ts";
 import * as given from "./support.ts";
 
-const { attachment, base64, binary, multipart, outcomeOf, PDF, PROOF, SEALED_MAIL, summary, TRUST } = given;
+const { findSealed, attachment, base64, binary, multipart, outcomeOf, PDF, PROOF, SEALED_MAIL, summary, TRUST } = given;
 
 const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, "utf16le");
 

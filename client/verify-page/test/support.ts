@@ -5,6 +5,7 @@ import { webcrypto } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
+import { findContent } from "../src/files/find.ts";
 import { judge } from "../src/judge.ts";
 import type { Finding, Problem, Slot } from "../src/report.ts";
 
@@ -71,7 +72,12 @@ export const armored = (bytes: Uint8Array, label = "FAIRPOST CLUSTER TRUST"): Bu
 
 export const VECTOR_TRUST = armored(vector("trust", "genesis").bytes("trust"));
 
-export type Files = Partial<Record<Slot, Buffer>>;
+/** The command has two flags for the third file, so `isOpening` says which. */
+export type Files = Partial<Record<Slot, Buffer>> & { isOpening?: boolean };
+
+export const input = (name: string): Buffer => file(`client/verify-page/test/inputs/${name}`);
+
+export const findSealed = (mail: Uint8Array): Uint8Array => findContent(mail).sealed ?? assert.fail("no sealed mail");
 
 export async function outcomeOf(files: Files, providerTrust = ""): Promise<Finding | Problem> {
   const blob = (bytes: Buffer | undefined): Blob | undefined => bytes && new Blob([new Uint8Array(bytes)]);

@@ -59,6 +59,7 @@ pages! {
     operating: "docs/operating.md",
     incidents: "docs/incidents.md",
     guide: "docs/guide.md",
+    evidence: "docs/evidence.md",
     auditing: "docs/auditing.md",
     gateway: "docs/gateway.md",
     gateway_operation: "docs/gateway-operation.md",

@@ -31,6 +31,8 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
 
 use exit::Exit;
 
@@ -80,7 +82,9 @@ fn main() -> ExitCode {
     // Colours are for terminals.
     let logs = if std::io::stderr().is_terminal() { logs } else { logs.with_ansi(false) };
     // Nor may the log panic when nobody reads it.
-    logs.log_internal_errors(false).init();
+    let logs = logs.log_internal_errors(false).finish();
+    // A damaged PDF makes lopdf log an error for each of its objects.
+    logs.with(Targets::new().with_default(level).with_target("lopdf", LevelFilter::OFF)).init();
     match run(arguments.command) {
         Ok(exit) => exit.into(),
         Err(error) => {

@@ -6,6 +6,7 @@ use fairpost::certificate::{self, Certificate};
 use fairpost::seal::{self, To};
 use fairpost::{Identity, Protocol, SealedMail, Verdict, opening};
 use fairpost_proto::ids::Digest;
+use fairpost_proto::terms::Terms;
 
 use super::{Case, LETTER, assert_has, attached, replaced};
 
@@ -17,6 +18,21 @@ async fn opening_has_the_documented_format() {
     assert_eq!((Digest::of(&case.opening[40..]), &case.opening[72..]), (mail.terms().content, LETTER));
     for length in 0..case.opening.len() {
         assert!(opening::check(mail.terms(), &case.opening[..length], std::io::sink()).is_err(), "{length}");
+    }
+}
+
+#[test]
+fn openings_match_their_vectors() {
+    let vectors: Vec<serde_json::Value> =
+        serde_json::from_str(include_str!("../../vectors/opening.json")).unwrap();
+    for vector in vectors {
+        let (bytes, mut mail) =
+            (|field: &str| hex::decode(vector[field].as_str().unwrap()).unwrap(), Vec::new());
+        match opening::check(&Terms::parse(&bytes("terms")).unwrap(), bytes("opening").as_slice(), &mut mail)
+        {
+            Ok(_) => assert!(vector["valid"] == true && mail == bytes("mail"), "{vector}"),
+            Err(error) => assert_has(&error.to_string(), &[vector["error"].as_str().unwrap()]),
+        }
     }
 }
 

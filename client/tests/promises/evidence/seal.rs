@@ -88,6 +88,34 @@ async fn validators_accept_a_seal_from_an_hsm() {
     assert_has(&proof("rsa", "provider", "rsa").expect(1), &["rejected the PIN"]);
 }
 
+/// SoftHSM2 reads its configuration from the environment, so the test runs a second time with that.
+#[tokio::test(flavor = "multi_thread")]
+async fn sealer_survives_an_hsm_outage() {
+    let Some(configuration) = std::env::var_os("SOFTHSM2_CONF").filter(|_| Path::new("away").exists()) else {
+        let (case, own) = (Case::new().await, pades::generate("Example Post").unwrap());
+        case.write("seal.key", &own.key_pem);
+        case.write("seal.chain", &own.chain_pem);
+        token(&case, &["seal"]);
+        fs::rename(case.folder.join("tokens"), case.folder.join("away")).unwrap();
+        let again = run(
+            &case.folder,
+            std::env::current_exe().unwrap(),
+            "--exact evidence::seal::sealer_survives_an_hsm_outage",
+        );
+        return assert_has(&again.expect(0), &["1 passed"]);
+    };
+    let (tokens, chain) =
+        (Path::new(&configuration).with_file_name("tokens"), fs::read_to_string("seal.chain").unwrap());
+    let sealer = Sealer::new(Key::pkcs11(Path::new(SOFTHSM), "provider", "seal", "1234"), &chain).unwrap();
+    for _ in 0..2 {
+        fs::create_dir(&tokens).unwrap();
+        assert!(sealer.check().await.unwrap_err().is_temporary());
+        fs::rename("away", &tokens).unwrap();
+        futures::future::try_join_all([sealer.check(), sealer.check(), sealer.check()]).await.unwrap();
+        fs::rename(&tokens, "away").unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn one_changed_letter_is_noticed() {
     let case = Case::new().await;

@@ -9,6 +9,7 @@ use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
 use fairpost_proto::evidence::{Answer, Nrr};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::leaf::Leaf;
+use fairpost_proto::level::Level;
 
 use super::{Case, assert_has, keep, replaced, run};
 
@@ -163,6 +164,8 @@ async fn authentication_is_read_from_the_receipt() {
     let issued = ca::issue_authenticated(&case.folder.join("ca"), &address, &key, &stated, 60, now).unwrap();
     recipient.install(&issued, now).unwrap();
     let receipt = recipient.sign(Nrr(Answer::to(mail.nro()))).unwrap();
+    let anchors = &case.world.trust.view().constitution().anchors;
+    receipt.signer().verify_at(Level::FIRST, anchors, address.as_str(), now).unwrap();
     let plain = case.proof(Verdict::Released);
     let leaf = Leaf { evidence: Some(receipt.digest()), ..*plain.certificate.leaf() };
     let proof = Proof {

@@ -2,6 +2,7 @@
 
 import { ascii, type Bytes, equal } from "../bytes.ts";
 import { type Cause, Rejection } from "../errors.ts";
+import type { Seal } from "../report.ts";
 import { trustBlocks } from "./armor.ts";
 import { HEAD, isClosed, kindOf } from "./kind.ts";
 import { Budget, MAX_ARMOR, MAX_PROOF } from "./limits.ts";
@@ -14,26 +15,38 @@ const PROOF_AS_TEXT = /fairpost\/(proof|fraud|posted|misconduct)\/v|ZmFpcnBvc3Qv
 
 export interface Evidence {
   proof: Bytes;
-  /** The sealed mail inside a delivery certificate. */
+  /** What else is inside a delivery certificate. */
   sealed: Bytes | undefined;
-  isPdf: boolean;
+  posting: Bytes | undefined;
+  opening: Bytes | undefined;
+  /** Absent unless the proof was in a PDF. */
+  seal: Seal | undefined;
 }
 
 export function findEvidence(file: Bytes, budget = new Budget()): Evidence {
   const all = [...pieces(file, budget)];
-  const bare = single(ofKind(all, "proof"));
-  const { files, problem } = bare ? { files: [bare], problem: undefined } : inPdfs(all, budget);
+  const bare = kindOf(file) === "posting" ? untagged(file) : single(ofKind(all, "proof"));
+  const { files, seal, problem }: InPdfs = bare ? { files: [bare] } : inPdfs(all, budget);
   const proof = single(ofKind(files, "proof"));
   if (!proof) throw problem ?? new Rejection(whyNoProof(file, all));
-  if (proof.length > MAX_PROOF) throw new Rejection("tooLarge");
-  return { proof, sealed: single(ofKind(files, "sealed")), isPdf: !bare };
+  const posting = single(ofKind(files, "posting").map(untagged));
+  if (Math.max(proof.length, posting?.length ?? 0) > MAX_PROOF) throw new Rejection("tooLarge");
+  return { proof, posting, sealed: single(ofKind(files, "sealed")), opening: single(ofKind(files, "opening")), seal };
 }
 
-export function findSealed(file: Bytes): Bytes {
-  const all = [...pieces(file, new Budget())];
+const untagged = (posting: Bytes): Bytes => posting.subarray(3);
+
+/** The sealed mail, or else openings: bare, attached, or inside a certificate. */
+export function findContent(file: Bytes): { sealed?: Bytes; openings: Bytes[] } {
+  const budget = new Budget();
+  const all = [...pieces(file, budget)];
+  const attached = ofKind(all, "opening");
+  if (attached.length > 0) return { openings: attached };
   const sealed = single(ofKind(all, "sealed"));
-  if (!sealed) throw new Rejection(all.map(kindOf).find(isClosed) ?? "noSealed");
-  return sealed;
+  if (sealed) return { sealed, openings: [] };
+  const openings = ofKind(inPdfs(all, budget).files, "opening");
+  if (openings.length === 0) throw new Rejection(all.map(kindOf).find(isClosed) ?? "noSealed");
+  return { openings };
 }
 
 export function findTrust(file: Bytes): Bytes {
@@ -48,24 +61,32 @@ export function findTrust(file: Bytes): Bytes {
   return trust;
 }
 
+interface InPdfs {
+  files: Bytes[];
+  seal?: Seal;
+  problem?: Rejection;
+}
+
 /** A mail may carry other PDFs beside the certificate, so their problems count only if there is none. */
-function inPdfs(all: Bytes[], budget: Budget): { files: Bytes[]; problem: Rejection | undefined } {
-  let problem: Rejection | undefined;
-  const files = ofKind(all, "pdf").flatMap((pdf) => {
+function inPdfs(all: Bytes[], budget: Budget): InPdfs {
+  const found: InPdfs = { files: [] };
+  for (const pdf of ofKind(all, "pdf")) {
     try {
-      return embeddedFiles(pdf, budget);
+      const { files, seal } = embeddedFiles(pdf, budget);
+      found.files = found.files.concat(files);
+      if (found.seal !== "broken") found.seal = seal;
     } catch (error) {
       if (!(error instanceof Rejection) || error.reason === "tooComplex") throw error;
-      problem ??= error;
-      return [];
+      found.problem ??= error;
     }
-  });
-  return { files, problem };
+  }
+  return found;
 }
 
 function whyNoProof(file: Bytes, all: Bytes[]): Cause {
   const head = ascii(normalize(file.subarray(0, HEAD)));
   if (ofKind(all, "sealed").length > 0) return "isSealed";
+  if (ofKind(all, "opening").length > 0) return "isOpening";
   if (head.includes("FAIRPOST CLUSTER TRUST")) return "isTrust";
   if (PROOF_AS_TEXT.test(head)) return "proofAsText";
   if (head.includes("%PDF-")) return "pdfDamaged";

@@ -1,4 +1,4 @@
-// Takes proofs and sealed mails out of a PDF, in one pass over its streams.
+// Takes proofs, sealed mails and openings out of a PDF, in one pass over its streams.
 //
 // A stream is never inside an object stream (ISO 32000-1 §7.5.7), so neither cross-reference tables nor references
 // need to be followed, and incremental updates are read like the rest. Nothing that is printed on a page is read.
@@ -7,8 +7,10 @@ import { Unzlib } from "fflate";
 
 import { ascii, type Bytes } from "../bytes.ts";
 import { Rejection } from "../errors.ts";
+import type { Seal } from "../report.ts";
 import { HEAD, kindOf } from "./kind.ts";
 import { type Budget, MAX_PDF } from "./limits.ts";
+import { sealOf } from "./seal.ts";
 
 /** Compressed bytes per step. Deflate expands them about a thousandfold at most. */
 const STEP = 8192;
@@ -19,10 +21,10 @@ interface Stream {
   end: number;
 }
 
-/** The proofs and sealed mails in all revisions of the document. At least one is a proof. */
-export function embeddedFiles(bytes: Bytes, budget: Budget): Bytes[] {
+/** The evidence in all revisions of the document. At least one is a proof. */
+export function embeddedFiles(bytes: Bytes, budget: Budget): { files: Bytes[]; seal: Seal } {
   if (bytes.length > MAX_PDF) throw new Rejection("tooLarge");
-  const { streams, isEncrypted } = scan(ascii(bytes), budget);
+  const { streams, ranges, isEncrypted } = scan(ascii(bytes), budget);
   if (isEncrypted) throw new Rejection("pdfEncrypted");
   const files: Bytes[] = [];
   for (const { dictionary, start, end } of streams) {
@@ -37,15 +39,17 @@ export function embeddedFiles(bytes: Bytes, budget: Budget): Bytes[] {
     if (isWanted(content)) files.push(content);
   }
   if (!files.some((file) => kindOf(file) === "proof")) throw new Rejection("pdfWithoutProof");
-  return files;
+  return { files, seal: sealOf(bytes, ranges) };
 }
 
-const isWanted = (content: Bytes): boolean => ["proof", "sealed"].includes(kindOf(content.subarray(0, 32)) ?? "");
+const isWanted = (content: Bytes): boolean =>
+  ["proof", "posting", "sealed", "opening"].includes(kindOf(content.subarray(0, 32)) ?? "");
 
-function scan(text: string, budget: Budget): { streams: Stream[]; isEncrypted: boolean } {
+function scan(text: string, budget: Budget): { streams: Stream[]; ranges: number[][]; isEncrypted: boolean } {
+  const ranges: number[][] = [];
   const streams: Stream[] = [];
   const integers = new Map<string, number>();
-  const keywords = /obj|stream(?:\r\n?|\n)|trailer|startxref|\/Encrypt\b/g;
+  const keywords = /obj|stream(?:\r\n?|\n)|trailer|startxref|\/(?:Encrypt|ByteRange)\b/g;
   let [objectStart, isComplete, isEncrypted] = [0, false, false];
   for (let match = keywords.exec(text); match; match = keywords.exec(text)) {
     budget.spend("pdfKeywords");
@@ -59,6 +63,14 @@ function scan(text: string, budget: Budget): { streams: Stream[]; isEncrypted: b
       if (integer) integers.set(id, Number(integer));
     } else if (keyword === "/Encrypt") {
       isEncrypted ||= /^\s*(<<|\d+\s+\d+\s+R)/.test(text.slice(after, after + 32));
+    } else if (keyword === "/ByteRange") {
+      ranges.push(
+        text
+          .slice(after, after + 96)
+          .split("]")[0]
+          ?.match(/\d+/g)
+          ?.map(Number) ?? [],
+      );
     } else if (!keyword.startsWith("stream")) {
       isComplete = true;
     } else if (before.endsWith(">>")) {
@@ -75,7 +87,7 @@ function scan(text: string, budget: Budget): { streams: Stream[]; isEncrypted: b
     const length = integers.get(/\/Length\s+(\d+)\s+\d+\s+R/.exec(stream.dictionary)?.[1] ?? "");
     if (length !== undefined && endsAt(text, stream.start + length)) stream.end = stream.start + length;
   }
-  return { streams, isEncrypted };
+  return { streams, ranges, isEncrypted };
 }
 
 const endsAt = (text: string, end: number): boolean => /^\s*endstream/.test(text.slice(end, end + 16));
@@ -87,7 +99,7 @@ function streamEnd(text: string, start: number, length: string | undefined): num
   return Math.max(start, end - (/\r\n$|[\r\n]$/.exec(text.slice(end - 2, end))?.[0].length ?? 0));
 }
 
-/** The decompressed stream; only its beginning if it is neither a proof nor a sealed mail. */
+/** The decompressed stream; only its beginning if it is not evidence. */
 function inflate(compressed: Bytes, budget: Budget): Bytes {
   const chunks: Bytes[] = [];
   let length = 0;

@@ -4,6 +4,7 @@ const WHO =
   "who used the recipient's key, which a mail provider may hold on the recipient's behalf. " +
   "The authority named above vouches that it belongs to the address.";
 const SENT = "that the mail was sent, or that it arrived.";
+const UNSEEN = "what the mail says.";
 const AGAIN = "Ask for the file again, and choose it exactly as it arrived.";
 const NOTHING = "The proof was altered or forged, and proves nothing.";
 const ATTACHMENT = "Open it in your mail program, save the attachment, and choose that.";
@@ -25,10 +26,14 @@ export const ENGLISH: Texts = {
       "Get it from their operators, not from whoever gave you the certificate.",
     evidenceTitle: "2. The certificate or proof",
     evidenceHelp: "A PDF certificate, a proof file, or the saved e-mail that has one attached.",
-    mailTitle: "3. The sealed mail (optional)",
+    mailTitle: "3. The sealed mail or its opening (optional)",
     mailHelp: "Needed only to check the content, if the certificate or proof does not include the mail.",
   },
-  choose: { trust: "Choose trust file", evidence: "Choose certificate or proof", mail: "Choose sealed mail" },
+  choose: {
+    trust: "Choose trust file",
+    evidence: "Choose certificate or proof",
+    mail: "Choose sealed mail or opening",
+  },
   remove: (name) => `Remove ${name}`,
   working: "Checking…",
   trust: {
@@ -76,12 +81,25 @@ export const ENGLISH: Texts = {
       heading: "Posted",
       sentence: (from, to) => `The servers confirm that they were shown this signed mail from ${from} to ${to}.`,
       time: "Posted no later than",
-      notProved: ["that the mail arrived, or was accepted;", "what the mail says."],
+      notProved: ["that the mail arrived, or was accepted;", UNSEEN],
     },
+  },
+  notProved: {
+    sent: SENT,
+    arrived: "that the mail arrived.",
+    content: UNSEEN,
+    opened: "that the sealed mail would have opened to this content.",
+  },
+  methods: {
+    "email-code": "a code sent to the same mailbox",
+    passphrase: "a passphrase from the sender",
+    "sms-code": "a code sent by SMS",
+    "openid-connect": "a login with OpenID Connect",
   },
   accepted: "Accepted; content not checked",
   content: {
     shown: "Checked: the mail opens to exactly what the sender signed.",
+    committed: "Checked with the opening: this is exactly the mail that the sender signed.",
     absent: "Not checked. Choose the sealed mail in step 3 to see what was delivered.",
     locked: "Not checked: this proof does not open the mail. Either party can supply one that does.",
     shut: "Nobody can open this mail.",
@@ -105,6 +123,8 @@ export const ENGLISH: Texts = {
     sealed: "Sealed, by the sender's clock",
     senderCa: "Sender identified by",
     recipientCa: "Recipient identified by",
+    method: "Authenticated, says that authority, by",
+    verifiedName: "Name, says that authority",
     servers: "Confirmed by",
     cluster: "Trusted cluster",
     clusterId: "Cluster ID",
@@ -129,6 +149,11 @@ export const ENGLISH: Texts = {
   pdfNote:
     "This result comes from the proof inside the PDF. The PDF's visible page and any seal on it were not checked. " +
     "If the page says something else, rely on this result.",
+  brokenSeal: {
+    status: "The seal is broken",
+    heading: "The PDF was changed after it was sealed",
+    sentence: "Do not rely on its visible pages. The proof inside is still valid, as shown below.",
+  },
   causes: {
     trust: ["The deciding servers are unknown", `The proof does not say who the cluster's members were. ${NOTHING}`],
     nro: [
@@ -145,6 +170,8 @@ export const ENGLISH: Texts = {
       "The sealed mail does not fit the proof",
       `One of the two is damaged, or they do not belong together. ${AGAIN}`,
     ],
+    commitment: ["The opening does not fit the proof", "It belongs to another mail, or it was altered or cut short."],
+    otherPosting: ["The certificate's proof of posting is not valid", `It is damaged, or about another mail. ${AGAIN}`],
     damagedProof: [
       "The proof is damaged",
       `It is incomplete, was altered, or was converted like a text file. ${AGAIN}`,
@@ -194,9 +221,10 @@ export const ENGLISH: Texts = {
     ],
     isTrust: ["This is a trust file", "It belongs in step 1, and only if it comes from a source that you trust."],
     isSealed: ["This is a sealed mail", "It belongs in step 3. Step 2 takes the certificate or proof."],
+    isOpening: ["This is the opening of a mail", "It belongs in step 3. Step 2 takes the certificate or proof."],
     noSealed: [
       "No sealed mail was found",
-      "Choose the certified e-mail as it arrived, or its attachment message.fairpost.",
+      "Choose the certified e-mail as it arrived, its attachment message.fairpost, or the opening.",
     ],
     notTrust: ["This is not a trust file", "A trust file is a text with the line BEGIN FAIRPOST CLUSTER TRUST."],
     damagedTrust: ["The trust file is damaged", AGAIN],

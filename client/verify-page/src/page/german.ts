@@ -4,6 +4,7 @@ const WHO =
   "wer den Schlüssel des Empfängers benutzt hat; ihn kann auch ein E-Mail-Anbieter verwahren. " +
   "Die oben genannte Stelle bürgt dafür, dass er zur Adresse gehört.";
 const SENT = "dass die E-Mail abgeschickt wurde oder ankam.";
+const UNSEEN = "was in der E-Mail steht.";
 const AGAIN = "Lassen Sie sich die Datei erneut geben, und wählen Sie sie unverändert aus.";
 const NOTHING = "Der Beweis wurde verändert oder gefälscht und beweist nichts.";
 const ATTACHMENT = "Öffnen Sie die Datei in Ihrem E-Mail-Programm, speichern Sie den Anhang, und wählen Sie diesen.";
@@ -26,13 +27,13 @@ export const GERMAN: Texts = {
       "entscheiden. Holen Sie sie bei deren Betreibern, nicht bei dem, der Ihnen den Nachweis gab.",
     evidenceTitle: "2. Der Nachweis oder Beweis",
     evidenceHelp: "Ein PDF-Nachweis, eine Beweisdatei oder die gespeicherte E-Mail, an der eines davon hängt.",
-    mailTitle: "3. Die versiegelte E-Mail (optional)",
+    mailTitle: "3. Die versiegelte E-Mail oder ihre Offenlegung (optional)",
     mailHelp: "Nur nötig, um den Inhalt zu prüfen, wenn der Nachweis oder Beweis die E-Mail nicht enthält.",
   },
   choose: {
     trust: "Vertrauensdatei wählen",
     evidence: "Nachweis oder Beweis wählen",
-    mail: "Versiegelte E-Mail wählen",
+    mail: "Versiegelte E-Mail oder Offenlegung wählen",
   },
   remove: (name) => `${name} entfernen`,
   working: "Wird geprüft …",
@@ -86,12 +87,25 @@ export const GERMAN: Texts = {
       sentence: (from, to) =>
         `Die Server bestätigen, dass ihnen diese signierte E-Mail von ${from} an ${to} vorgelegt wurde.`,
       time: "Eingeliefert spätestens",
-      notProved: ["dass die E-Mail ankam oder angenommen wurde;", "was in der E-Mail steht."],
+      notProved: ["dass die E-Mail ankam oder angenommen wurde;", UNSEEN],
     },
+  },
+  notProved: {
+    sent: SENT,
+    arrived: "dass die E-Mail ankam.",
+    content: UNSEEN,
+    opened: "dass sich die versiegelte E-Mail zu diesem Inhalt geöffnet hätte.",
+  },
+  methods: {
+    "email-code": "einen Code an dasselbe Postfach",
+    passphrase: "eine Passphrase vom Absender",
+    "sms-code": "einen Code per SMS",
+    "openid-connect": "eine Anmeldung mit OpenID Connect",
   },
   accepted: "Angenommen; Inhalt nicht geprüft",
   content: {
     shown: "Geprüft: Die geöffnete E-Mail ist genau das, was der Absender signiert hat.",
+    committed: "Mit der Offenlegung geprüft: Genau diese E-Mail hat der Absender signiert.",
     absent: "Nicht geprüft. Wählen Sie in Schritt 3 die versiegelte E-Mail, um zu sehen, was zugestellt wurde.",
     locked:
       "Nicht geprüft: Dieser Beweis öffnet die E-Mail nicht. Beide Parteien können einen liefern, der sie öffnet.",
@@ -117,6 +131,8 @@ export const GERMAN: Texts = {
     sealed: "Versiegelt, nach der Uhr des Absenders",
     senderCa: "Absender bestätigt von",
     recipientCa: "Empfänger bestätigt von",
+    method: "Laut dieser Stelle authentifiziert durch",
+    verifiedName: "Name laut dieser Stelle",
     servers: "Bezeugt von",
     cluster: "Cluster, dem vertraut wird",
     clusterId: "Cluster-ID",
@@ -141,6 +157,11 @@ export const GERMAN: Texts = {
   pdfNote:
     "Dieses Ergebnis stammt aus dem Beweis im PDF. Die sichtbare Seite des PDF und ein etwaiges Siegel wurden nicht " +
     "geprüft. Sagt die Seite etwas anderes, gilt dieses Ergebnis.",
+  brokenSeal: {
+    status: "Das Siegel ist gebrochen",
+    heading: "Das PDF wurde nach dem Siegeln verändert",
+    sentence: "Verlassen Sie sich nicht auf seine sichtbaren Seiten. Der Beweis darin gilt weiter, siehe unten.",
+  },
   causes: {
     trust: ["Die entscheidenden Server sind unbekannt", `Die damaligen Mitglieder des Clusters fehlen. ${NOTHING}`],
     nro: [
@@ -156,6 +177,14 @@ export const GERMAN: Texts = {
     opening: [
       "Die versiegelte E-Mail passt nicht zum Beweis",
       `Eines von beiden ist beschädigt, oder sie gehören nicht zusammen. ${AGAIN}`,
+    ],
+    commitment: [
+      "Die Offenlegung passt nicht zum Beweis",
+      "Sie gehört zu einer anderen E-Mail oder wurde verändert oder gekürzt.",
+    ],
+    otherPosting: [
+      "Der Einlieferungsbeweis im Nachweis ist ungültig",
+      `Er ist beschädigt oder betrifft eine andere E-Mail. ${AGAIN}`,
     ],
     damagedProof: [
       "Der Beweis ist beschädigt",
@@ -217,6 +246,10 @@ export const GERMAN: Texts = {
     isTrust: ["Das ist eine Vertrauensdatei", "Sie gehört in Schritt 1, aber nur, wenn Sie ihrer Quelle vertrauen."],
     isSealed: [
       "Das ist eine versiegelte E-Mail",
+      "Sie gehört in Schritt 3. In Schritt 2 gehört der Nachweis oder Beweis.",
+    ],
+    isOpening: [
+      "Das ist die Offenlegung einer E-Mail",
       "Sie gehört in Schritt 3. In Schritt 2 gehört der Nachweis oder Beweis.",
     ],
     noSealed: [

@@ -5,9 +5,10 @@ import { type Report, type Request, type Slot, SLOTS } from "../report.ts";
 import { element, fill, find, table } from "./dom.ts";
 import { ENGLISH } from "./english.ts";
 import { GERMAN } from "./german.ts";
+import { ITALIAN } from "./italian.ts";
 import { clusterRows, describe } from "./result.ts";
 
-const LANGUAGES = { en: ENGLISH, de: GERMAN };
+const LANGUAGES = { en: ENGLISH, de: GERMAN, it: ITALIAN };
 type Language = keyof typeof LANGUAGES;
 const isLanguage = (code: string | null): code is Language => code !== null && Object.hasOwn(LANGUAGES, code);
 
@@ -50,7 +51,7 @@ function verify(): void {
 
 function fail(cause: Cause, slot: Slot, detail: string): void {
   const trusted = slot === "trust" ? [] : (report?.trusted ?? []);
-  finish({ trusted, outcome: { kind: "problem", cause, slot, detail }, isPdf: false });
+  finish({ trusted, outcome: { kind: "problem", cause, slot, detail } });
 }
 
 function finish(newest: Report | undefined): void {
@@ -93,7 +94,7 @@ function render(): void {
 
   const outcome = report?.outcome;
   const file = files[outcome?.kind === "problem" ? outcome.slot : "evidence"]?.name;
-  fill(result, ...(outcome ? describe(outcome, { texts, trustSource, isPdf: report?.isPdf ?? false, file }) : []));
+  fill(result, ...(outcome ? describe(outcome, { texts, trustSource, seal: report?.seal, file }) : []));
   result.setAttribute("aria-busy", String(!report));
   const heading = [...result.querySelectorAll("h2")].map(({ textContent }) => textContent);
   fill(find("#progress", HTMLElement), ...heading, !report && texts.working).classList.toggle("unseen", !!report);

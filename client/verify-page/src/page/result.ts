@@ -2,14 +2,22 @@
 
 import type { Cause } from "../errors.ts";
 import { subjectOf } from "../files/subject.ts";
-import type { ClusterFacts, Finding, MisconductFinding, PostingFinding, Problem, VerdictFinding } from "../report.ts";
+import type {
+  ClusterFacts,
+  Finding,
+  MisconductFinding,
+  PostingFinding,
+  Problem,
+  Seal,
+  VerdictFinding,
+} from "../report.ts";
 import { type Child, code, element, foreign, type Row, table } from "./dom.ts";
 import type { Texts } from "./texts.ts";
 
 export interface Context {
   texts: Texts;
   trustSource: string;
-  isPdf: boolean;
+  seal: Seal | undefined;
   /** The name of the file that the outcome is about. */
   file: string | undefined;
 }
@@ -34,7 +42,12 @@ const SYMBOLS: Record<Tone, string> = { delivered: "✓", proved: "✓", caution
 export function describe(outcome: Finding | Problem, context: Context): Child[] {
   if (outcome.kind === "problem") return problem(outcome, context);
   const parts = outcome.kind === "misconduct" ? misconduct(outcome, context) : mail(outcome, context);
-  return [...parts, context.isPdf && element("p", { className: "note" }, context.texts.pdfNote)];
+  const {
+    brokenSeal: { status, heading, sentence },
+    pdfNote,
+  } = context.texts;
+  if (context.seal === "broken") return [banner("invalid", status, heading, sentence), ...parts];
+  return [...parts, context.seal !== undefined && element("p", { className: "note" }, pdfNote)];
 }
 
 export const clusterRows = ({ name, id }: ClusterFacts, { labels }: Texts): Row[] => [
@@ -60,22 +73,29 @@ function mail(finding: VerdictFinding | PostingFinding, context: Context): Child
   const state = isVerdict ? finding.content.state : finding.hasMail ? "posted" : "postedUnseen";
   const outcome = texts.outcomes[!isVerdict ? "posting" : state === "fraud" ? "fraud" : finding.verdict];
   const opened = isVerdict && finding.content.state === "shown" ? finding.content : undefined;
-  const subject = opened && subjectOf(opened.mail);
+  const committed = opened || state === "fraud" ? undefined : finding.committed;
+  const shown = opened ?? committed;
+  const subject = shown && subjectOf(shown.mail);
+  const { posted, authentication } = isVerdict ? finding : {};
   const isUnopened = state === "absent" || state === "locked";
-  const tone = opened ? "delivered" : isUnopened || state === "fraud" ? "caution" : "proved";
+  const isDoubtful = isUnopened || state === "fraud" || context.seal === "broken";
+  const tone = isDoubtful ? "caution" : opened ? "delivered" : "proved";
   const heading = isUnopened ? texts.accepted : outcome.heading;
+  const { sent, arrived, content, opened: notOpened } = texts.notProved;
+  const limits = outcome.notProved.map((item) => (item === sent && posted !== undefined ? arrived : item));
   const servers = [...finding.servers].sort().flatMap((name, place) => [place > 0 ? ", " : " ", foreign(name)]);
   return [
     banner(tone, texts.status.valid, heading, outcome.sentence(finding.from, finding.to)),
     table(
       [labels.from, finding.from],
       [labels.to, finding.to],
+      posted !== undefined && [texts.outcomes.posting.time, moment(posted, texts)],
       [outcome.time, moment(finding.time, texts)],
       [labels.deadline, moment(finding.expires, texts)],
       subject !== undefined && [labels.subject, foreign(subject)],
-      [labels.content, texts.content[state]],
+      [labels.content, texts.content[committed ? "committed" : state]],
     ),
-    opened && download(opened.mail, `mail-${finding.exchange.slice(0, 12)}.eml`, labels.download),
+    shown && download(shown.mail, `mail-${finding.exchange.slice(0, 12)}.eml`, labels.download),
     ...basis(finding, context, [
       [labels.servers, texts.servers(finding.servers.length, finding.cluster.size), ...servers],
       [labels.senderCa, foreign(finding.senderCa)],
@@ -83,12 +103,14 @@ function mail(finding: VerdictFinding | PostingFinding, context: Context): Child
         labels.recipientCa,
         finding.recipientCa === undefined ? texts.nobody : foreign(finding.recipientCa),
       ],
+      authentication && [labels.method, texts.methods[authentication.method]],
+      authentication?.name !== undefined && [labels.verifiedName, foreign(authentication.name)],
       [labels.sealed, moment(finding.created, texts)],
       [labels.exchange, code(finding.exchange)],
-      opened && [labels.size, texts.bytes(opened.mail.length.toLocaleString(texts.locale))],
-      opened && [labels.sha256, code(opened.sha256)],
+      shown && [labels.size, texts.bytes(shown.mail.length.toLocaleString(texts.locale))],
+      shown && [labels.sha256, code(shown.sha256)],
     ]),
-    ...notProved(outcome.notProved, texts),
+    ...notProved(committed ? [...limits.filter((item) => item !== content), notOpened] : limits, texts),
   ];
 }
 
@@ -123,7 +145,11 @@ function basis({ cluster }: Finding, { texts, trustSource, file }: Context, rows
 
 const notProved = (items: string[], { labels }: Texts): Child[] => [
   element("h3", {}, labels.notProved),
-  element("ul", {}, ...items.map((item) => element("li", {}, item))),
+  element(
+    "ul",
+    {},
+    ...items.map((item, place) => element("li", {}, item.slice(0, -1) + (place < items.length - 1 ? ";" : "."))),
+  ),
 ];
 
 function moment(time: number, { locale }: Texts): HTMLElement {

@@ -1,7 +1,7 @@
 // What every language has to say. The terms are those of the delivery certificate.
 
 import type { Cause } from "../errors.ts";
-import type { Slot, Verdict } from "../report.ts";
+import type { Authentication, Slot, Verdict } from "../report.ts";
 
 export interface Outcome {
   heading: string;
@@ -29,9 +29,12 @@ export interface Texts {
   };
   status: { valid: string; invalid: string; unchecked: string };
   outcomes: Record<Verdict | "fraud" | "posting", Outcome>;
+  /** With a posting, `arrived` replaces `sent`. With an opening, `opened` replaces `content`. */
+  notProved: Record<"sent" | "arrived" | "content" | "opened", string>;
+  methods: Record<Authentication["method"], string>;
   /** Released, but the content was not checked. */
   accepted: string;
-  content: Record<"shown" | "absent" | "locked" | "shut" | "fraud" | "posted" | "postedUnseen", string>;
+  content: Record<"shown" | "committed" | "absent" | "locked" | "shut" | "fraud" | "posted" | "postedUnseen", string>;
   misconduct: { heading: string; one: string; several: (least: number) => string; notProved: string[] };
   labels: Record<
     | "from"
@@ -42,6 +45,8 @@ export interface Texts {
     | "sealed"
     | "senderCa"
     | "recipientCa"
+    | "method"
+    | "verifiedName"
     | "servers"
     | "cluster"
     | "clusterId"
@@ -65,6 +70,7 @@ export interface Texts {
   servers: (signed: number, all: number) => string;
   bytes: (count: string) => string;
   pdfNote: string;
+  brokenSeal: Record<"status" | "heading" | "sentence", string>;
   /** Heading, and what it means or what to do. */
   causes: Record<Cause, [string, string]>;
 }

@@ -3,9 +3,9 @@
 import { type Bytes, equal, hex } from "../bytes.ts";
 import { keyId } from "../crypto/ed25519.ts";
 import { ensure } from "../errors.ts";
-import type { MailFacts, Verdict } from "../report.ts";
+import { type Authentication, type MailFacts, METHODS, type Verdict } from "../report.ts";
 import { type Chain, verifyChain } from "../x509/chain.ts";
-import { displayName } from "../x509/names.ts";
+import { attribute, displayName } from "../x509/names.ts";
 import { parseByPerson, type Signed } from "./cose.ts";
 import { type Party, parseTerms, type Terms } from "./terms.ts";
 import type { View } from "./view.ts";
@@ -60,10 +60,17 @@ export async function checkAnswer(
 /** The name of the CA that certified the signer. */
 export const issuerOf = ({ signer: chain }: Answer): string => displayName(chain.signer.issuer);
 
+/** The subject's attributes `description` and `name` (docs/evidence.md). */
+export function authenticationOf({ signer: { signer } }: Answer): Authentication | undefined {
+  const description = attribute(signer.subject, "55040d");
+  const method = METHODS.find((code) => description === `fairpost-authentication:${code}`);
+  return method && { method, name: attribute(signer.subject, "550429") };
+}
+
 export function mailFacts(nro: Nro): MailFacts {
-  const { sender, recipient, created, expires, exchange } = nro.payload.terms;
+  const { sender, recipient, created, expires, exchange, content } = nro.payload.terms;
   const [from, to] = [sender.address, recipient.address];
-  return { from, to, senderCa: issuerOf(nro), created, expires, exchange: hex(exchange) };
+  return { from, to, senderCa: issuerOf(nro), created, expires, exchange: hex(exchange), commitment: content };
 }
 
 async function checkSigner(view: View, signed: Answer, party: Party, times: number[]): Promise<void> {

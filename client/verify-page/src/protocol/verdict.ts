@@ -6,7 +6,7 @@ import { parseToken, type Token, verdictMessage, verifyToken } from "../crypto/t
 import { checking, ensure, Rejection } from "../errors.ts";
 import type { Content, VerdictFinding } from "../report.ts";
 import { Reader } from "./cbor.ts";
-import { type Answer, checkAnswer, checkNro, issuerOf, mailFacts, type Nro } from "./evidence.ts";
+import { type Answer, authenticationOf, checkAnswer, checkNro, issuerOf, mailFacts, type Nro } from "./evidence.ts";
 import { parseAge, signedBody } from "./sealed.ts";
 import { parseEmbeddedTrust, type Trust, viewOf } from "./trust.ts";
 import { unseal } from "./unseal.ts";
@@ -38,9 +38,10 @@ export async function verifyVerdict(bytes: Bytes, trusted: Trust[], sealed?: Byt
     verifyToken(view.key, verdictMessage(view.cluster, verdictCode(verdict), leaf.exchange), proof.token);
   });
   const content = await checking("opening", () => open(proof, nro, sealed));
-  const recipientCa = answer && verdict !== "withdrawn" ? issuerOf(answer) : undefined;
+  const signed = verdict === "withdrawn" ? undefined : answer;
+  const recipient = { recipientCa: signed && issuerOf(signed), authentication: signed && authenticationOf(signed) };
   const cluster = clusterFacts(view);
-  return { kind: "verdict", ...mailFacts(nro), verdict, time, recipientCa, cluster, servers, content };
+  return { kind: "verdict", ...mailFacts(nro), verdict, time, ...recipient, cluster, servers, content };
 }
 
 async function parseProof(bytes: Bytes, trusted: Trust[]): Promise<Proof> {

@@ -29,6 +29,19 @@ export function displayName(name: Bytes): string {
   }
 }
 
+/** The first value of the attribute with this OID, in hexadecimal. */
+export function attribute(name: Bytes, wanted: string): string | undefined {
+  try {
+    const found = sets(name)
+      .flat()
+      .find(({ oid }) => oid === wanted);
+    return found && text(found.value);
+  } catch (error) {
+    if (error instanceof Invalid) return undefined;
+    throw error;
+  }
+}
+
 function comparable(name: Bytes): string[] {
   const normal = ({ oid, value }: Attribute): string => {
     const words = text(value)?.split(/[ \t\n\f\r]/);

@@ -1,0 +1,275 @@
+// Machine-written; no native speaker has read it.
+
+import type { Texts } from "./texts.ts";
+
+const WHO =
+  "chi abbia usato la chiave del destinatario, che un fornitore di posta può custodire per suo conto. " +
+  "L'autorità indicata sopra garantisce che appartiene all'indirizzo.";
+const SENT = "che l'e-mail sia stata spedita o sia arrivata.";
+const UNSEEN = "che cosa dica l'e-mail.";
+const AGAIN = "Richieda di nuovo il file e lo scelga così com'è arrivato.";
+const NOTHING = "La prova è stata alterata o falsificata e non prova nulla.";
+const ATTACHMENT = "Lo apra nel programma di posta, salvi l'allegato e scelga quello.";
+
+export const ITALIAN: Texts = {
+  locale: "it-IT",
+  fixed: {
+    title: "Verifica di una e-mail raccomandata",
+    intro:
+      "Questa pagina verifica un certificato o una prova Fairpost sul suo dispositivo. " +
+      "Non carica nulla in rete e funziona offline.",
+    summaryOnly:
+      "La pagina visibile di un certificato PDF è solo un riassunto, e chiunque potrebbe stamparne una. " +
+      "Conta la prova contenuta nel file, che viene verificata qui.",
+    limits: "Dimensioni massime: PDF 96 MiB, e-mail salvata 160 MiB, prova 9 MiB, file di fiducia 12 MiB.",
+    drop: "oppure lo trascini qui",
+    trustTitle: "1. Di quali server si fida",
+    trustHelp:
+      "Un file di fiducia (cluster.trust) identifica il cluster, cioè i server che decidono sulle consegne. " +
+      "Lo chieda ai loro gestori, non a chi le ha dato il certificato.",
+    evidenceTitle: "2. Il certificato o la prova",
+    evidenceHelp: "Un certificato PDF, un file di prova o l'e-mail salvata a cui è allegato.",
+    mailTitle: "3. L'e-mail sigillata o la sua apertura (facoltativo)",
+    mailHelp: "Serve solo per verificare il contenuto, se il certificato o la prova non includono l'e-mail.",
+  },
+  choose: {
+    trust: "Scegli il file di fiducia",
+    evidence: "Scegli il certificato o la prova",
+    mail: "Scegli l'e-mail sigillata o l'apertura",
+  },
+  remove: (name) => `Rimuovi ${name}`,
+  working: "Verifica in corso…",
+  trust: {
+    none: "Nessun cluster è ancora considerato fidato.",
+    user: (file) => `Il suo file di fiducia ${file}`,
+    provider: (host) =>
+      host ? `Il fornitore di questa pagina, ${host}` : "Il fornitore da cui è stata salvata questa copia della pagina",
+    providerAdvice: "Per non dipendere da questo fornitore, scelga un proprio file di fiducia.",
+  },
+  status: { valid: "La prova è valida", invalid: "La prova non è valida", unchecked: "Non verificato" },
+  outcomes: {
+    released: {
+      heading: "Consegnata",
+      sentence: (from, to) =>
+        `${to} ha accettato questa e-mail di ${from} prima della scadenza e ne ha firmato la ricevuta.`,
+      time: "Accettata",
+      notProved: ["che qualcuno abbia letto l'e-mail o ne condivida il contenuto;", WHO],
+    },
+    refused: {
+      heading: "Rifiutata",
+      sentence: (from, to) => `${to} ha rifiutato questa e-mail di ${from} e ha firmato il rifiuto.`,
+      time: "Rifiutata",
+      notProved: ["che il destinatario conoscesse il contenuto;", WHO],
+    },
+    withdrawn: {
+      heading: "Ritirata",
+      sentence: (from, to) =>
+        `Questa e-mail da ${from} a ${to} è stata ritirata con la chiave del mittente prima che fosse accettata.`,
+      time: "Ritirata",
+      notProved: ["perché sia stata ritirata;", SENT],
+    },
+    expired: {
+      heading: "Non accettata in tempo",
+      sentence: (from, to) =>
+        `Prima della scadenza non è stata registrata alcuna accettazione di questa e-mail da ${from} a ${to}.`,
+      time: "Scadenza registrata",
+      notProved: [SENT],
+    },
+    fraud: {
+      heading: "Frode del mittente",
+      sentence: (from, to) =>
+        `${to} ha accettato questa e-mail in tempo, ma ${from} aveva sigillato altro da ciò che ha firmato.`,
+      time: "Accettata",
+      notProved: ["che un contenuto abbia raggiunto il destinatario;", "se il mittente lo abbia fatto di proposito."],
+    },
+    posting: {
+      heading: "Depositata",
+      sentence: (from, to) => `I server confermano di aver visto questa e-mail firmata da ${from} a ${to}.`,
+      time: "Depositata entro",
+      notProved: ["che l'e-mail sia arrivata o sia stata accettata;", UNSEEN],
+    },
+  },
+  notProved: {
+    sent: SENT,
+    arrived: "che l'e-mail sia arrivata.",
+    content: UNSEEN,
+    opened: "che l'e-mail sigillata, una volta aperta, avrebbe avuto questo contenuto.",
+  },
+  accepted: "Accettata; contenuto non verificato",
+  content: {
+    shown: "Verificato: l'e-mail aperta è esattamente quella firmata dal mittente.",
+    committed: "Verificato con l'apertura: questa è esattamente l'e-mail firmata dal mittente.",
+    absent: "Non verificato. Scelga l'e-mail sigillata al passo 3 per vedere che cosa è stato consegnato.",
+    locked: "Non verificato: questa prova non apre l'e-mail. Entrambe le parti possono fornirne una che la apre.",
+    shut: "Nessuno può aprire questa e-mail.",
+    fraud: "L'e-mail sigillata non contiene ciò che il mittente ha firmato.",
+    posted: "L'e-mail sigillata è quella depositata. Una prova di deposito non la apre.",
+    postedUnseen: "Una prova di deposito non mostra il contenuto.",
+  },
+  methods: {
+    "email-code": "un codice inviato alla stessa casella",
+    passphrase: "una passphrase del mittente",
+    "sms-code": "un codice inviato per SMS",
+    "openid-connect": "un login con OpenID Connect",
+  },
+  misconduct: {
+    heading: "Comportamento scorretto di un server",
+    one: "Questo server ha firmato due dichiarazioni che si contraddicono. Un server onesto non lo fa mai.",
+    several: (least) =>
+      `Almeno ${least} server hanno firmato due esiti diversi per la stessa e-mail. La prova non li nomina.`,
+    notProved: ["che una e-mail sia stata consegnata."],
+  },
+  labels: {
+    from: "Da",
+    to: "A",
+    subject: "Oggetto",
+    content: "Contenuto",
+    deadline: "Scadenza",
+    sealed: "Sigillata, secondo l'orologio del mittente",
+    senderCa: "Mittente identificato da",
+    recipientCa: "Destinatario identificato da",
+    method: "Autenticato, secondo tale autorità, con",
+    verifiedName: "Nome, secondo tale autorità",
+    servers: "Confermato da",
+    cluster: "Cluster fidato",
+    clusterId: "ID del cluster",
+    trustSource: "Fonte della fiducia",
+    exchange: "ID dello scambio",
+    size: "Dimensione dell'e-mail",
+    sha256: "SHA-256 dell'e-mail",
+    culprit: "Server",
+    about: "Entrambe riguardano",
+    first: "Una dichiarazione",
+    second: "L'altra",
+    file: "File",
+    claimedCluster: "La prova indica il cluster",
+    basis: "Su che cosa si basa",
+    notProved: "Che cosa non prova",
+    details: "Dettagli tecnici",
+    download: "Salva l'e-mail (.eml)",
+  },
+  nobody: "nessuno: il destinatario non ha firmato nulla",
+  servers: (signed, all) => `${signed} server su ${all}:`,
+  bytes: (count) => `${count} byte`,
+  pdfNote:
+    "Questo risultato deriva dalla prova contenuta nel PDF. La pagina visibile e l'eventuale sigillo non sono " +
+    "stati verificati. Se la pagina dice altro, si affidi a questo risultato.",
+  brokenSeal: {
+    status: "Il sigillo è rotto",
+    heading: "Il PDF è stato modificato dopo l'apposizione del sigillo",
+    sentence: "Non si affidi alle sue pagine visibili. La prova contenuta resta valida, come mostrato qui sotto.",
+  },
+  causes: {
+    trust: ["I server che hanno deciso sono sconosciuti", `La prova non indica i membri del cluster. ${NOTHING}`],
+    nro: [
+      "La firma del mittente non è valida",
+      `Firma, certificato o condizioni del mittente non superano la verifica. ${NOTHING}`,
+    ],
+    evidence: ["La ricevuta, il rifiuto o il ritiro non sono validi", NOTHING],
+    votes: [
+      "I voti dei server non sono validi",
+      `Non mostrano che abbastanza server abbiano registrato questo esito. ${NOTHING}`,
+    ],
+    token: [
+      "La firma del cluster non è valida",
+      `Il cluster non ha firmato questo esito per questa e-mail. ${NOTHING}`,
+    ],
+    opening: [
+      "L'e-mail sigillata non corrisponde alla prova",
+      `Una delle due è danneggiata, o non vanno insieme. ${AGAIN}`,
+    ],
+    commitment: [
+      "L'apertura non corrisponde alla prova",
+      "Appartiene a un'altra e-mail, oppure è stata alterata o troncata.",
+    ],
+    otherPosting: [
+      "La prova di deposito nel certificato non è valida",
+      `È danneggiata o riguarda un'altra e-mail. ${AGAIN}`,
+    ],
+    damagedProof: ["La prova è danneggiata", `È incompleta, alterata o convertita come un file di testo. ${AGAIN}`],
+    otherCluster: [
+      "La prova è di un altro cluster",
+      "Lei non si fida dei server indicati, e chiunque può allestire dei server. " +
+        "Se ha motivo di fidarsene, chieda il file di fiducia ai loro gestori.",
+    ],
+    noTrust: [
+      "Serve un file di fiducia",
+      "Ne scelga uno al passo 1. La prova indica il proprio cluster, ma potrebbe farlo anche un falsario.",
+    ],
+    otherMail: [
+      "L'e-mail sigillata non è quella della prova",
+      "È un'altra e-mail, oppure è stata alterata o troncata.",
+    ],
+    garbage: [
+      "L'e-mail non contiene ciò che il mittente ha firmato",
+      "Il mittente ha sigillato altro, quindi questa non è una prova di consegna.",
+    ],
+    noFraud: ["L'accusa di frode è falsa", "L'e-mail aperta è esattamente quella firmata dal mittente."],
+    fraudUnseen: [
+      "Serve l'e-mail sigillata",
+      "Questo file accusa il mittente di frode. Scelga l'e-mail sigillata al passo 3.",
+    ],
+    posting: ["Le conferme dei server non sono valide", NOTHING],
+    misconduct: ["Nessuna scorrettezza è provata", "Le dichiarazioni non sono autentiche o non si contraddicono."],
+    empty: ["Il file è vuoto", AGAIN],
+    unreadable: [
+      "Impossibile leggere il file",
+      "Forse è una cartella, o è stato spostato o modificato. Lo scelga di nuovo.",
+    ],
+    tooLarge: [
+      "Il file è troppo grande",
+      "I limiti sono in fondo alla pagina. Se è una e-mail, salvi solo l'allegato.",
+    ],
+    tooComplex: [
+      "Leggere il file richiede troppo lavoro",
+      `Ha molte più parti o dati compressi di un certificato. ${AGAIN}`,
+    ],
+    several: [
+      "Ce n'è più di uno",
+      "Sono stati forniti più file diversi, o questo ne contiene più di uno. Scelga quello giusto.",
+    ],
+    noProof: [
+      "Nessun certificato o prova trovati",
+      "Scelga il certificato PDF, il file di prova o l'e-mail a cui è allegato.",
+    ],
+    proofAsText: [
+      "La prova è stata convertita in testo",
+      `Una prova è un file binario, e questa è stata salvata come testo. ${AGAIN}`,
+    ],
+    isTrust: ["Questo è un file di fiducia", "Va al passo 1, e solo se proviene da una fonte di cui si fida."],
+    isSealed: ["Questa è una e-mail sigillata", "Va al passo 3. Al passo 2 va il certificato o la prova."],
+    isOpening: ["Questa è l'apertura di una e-mail", "Va al passo 3. Al passo 2 va il certificato o la prova."],
+    noSealed: [
+      "Nessuna e-mail sigillata trovata",
+      "Scelga l'e-mail raccomandata com'è arrivata, il suo allegato message.fairpost o l'apertura.",
+    ],
+    notTrust: [
+      "Questo non è un file di fiducia",
+      "Un file di fiducia è un testo con la riga BEGIN FAIRPOST CLUSTER TRUST.",
+    ],
+    damagedTrust: ["Il file di fiducia è danneggiato", AGAIN],
+    trustWithProof: [
+      "Una prova non può garantire per sé stessa",
+      "Questo file contiene un certificato o una prova, che vanno al passo 2. " +
+        "Chieda il file di fiducia ai gestori del cluster.",
+    ],
+    outlook: ["Questo è un file di Outlook o Office", ATTACHMENT],
+    zip: ["Questo è un archivio zip", "Lo estragga e scelga il file che contiene."],
+    wrapped: ["L'e-mail è cifrata o impacchettata", `Il file usa S/MIME, PGP o winmail.dat di Outlook. ${ATTACHMENT}`],
+    pdfDamaged: ["Il PDF è danneggiato o ne manca la fine", AGAIN],
+    pdfEncrypted: ["Il PDF è cifrato", `È stato salvato con una password o con restrizioni. ${AGAIN}`],
+    pdfEncoding: [
+      "Il PDF è stato salvato in un'altra forma",
+      `I suoi allegati usano una codifica che questa pagina non legge. ${AGAIN}`,
+    ],
+    pdfWithoutProof: [
+      "Questo PDF non contiene alcuna prova",
+      "È un altro documento, o un certificato stampato, scansionato o esportato. " +
+        `La sua pagina non prova nulla. ${AGAIN}`,
+    ],
+    failure: [
+      "Impossibile completare la verifica",
+      "Questo non dice nulla sulla prova. Provi un browser recente o il comando fairpost verify.",
+    ],
+  },
+};
