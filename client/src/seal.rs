@@ -123,14 +123,14 @@ pub fn seal(
 
 /// Seals `mail` from `identity` to an address alone: writes the sealed part to `out`.
 ///
-/// Any certificate for the address that the cluster trusts signs the receipt, also one that is issued after the mail was sealed.
-/// Only [`Protocol::Cmp1`] does without the recipient's keys: whoever has the sealed mail can read it once it is released, so seal with
-/// [`seal`] where there is a card. All else is as there.
+/// Any certificate for the address that the cluster trusts signs the receipt, also one that is issued after the mail
+/// was sealed. Only [`Protocol::Cmp1`] does without the recipient's keys: whoever has the sealed mail can read it once
+/// it is released, so seal with [`seal`] where there is a card. All else is as there.
 ///
 /// # Errors
 ///
-/// Any [`Error`] but [`Error::Card`]; [`Error::Io`] of the kind `InvalidInput` for options with [`Protocol::Cmp2`], which
-/// [`Options::default`] has. Then nothing is written.
+/// Any [`Error`] but [`Error::Card`]; [`Error::Io`] of the kind `InvalidInput` for options with [`Protocol::Cmp2`],
+/// which [`Options::default`] has. Then nothing is written.
 pub fn seal_to_address(
     identity: &Identity,
     recipient: &Address,
@@ -194,8 +194,8 @@ fn resolve(
         (Protocol::Cmp2, _) => {
             // Released programs match all variants of the error, so it can't have one more.
             let message = format!(
-                "{protocol} seals to the keys on the recipient's card, and there is only the address {address}: ask for \
-                 the card, or seal under {}",
+                "{protocol} seals to the keys on the recipient's card, and there is only the address {address}: \
+                 ask for the card, or seal under {}",
                 Protocol::Cmp1
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message).into());

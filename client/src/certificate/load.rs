@@ -133,7 +133,8 @@ thread_local! {
     static ROOM: Cell<Room> = const { Cell::new(Room { objects: 0, bytes: 0, time: Duration::ZERO }) };
 }
 
-/// Lets objects in as long as there is room. Without this, thousands of streams could each be unpacked to [`MAX_STREAM`].
+/// Lets objects in as long as there is room. Without this, thousands of streams could each be unpacked to
+/// [`MAX_STREAM`].
 fn admit(id: ObjectId, object: &mut Object) -> Option<(ObjectId, Object)> {
     let mut room = ROOM.get();
     if cfg!(panic = "unwind") && processor_time(ClockId::ThreadCPUTime) > room.time {

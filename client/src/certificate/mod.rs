@@ -18,7 +18,8 @@
 //! # Guarantees
 //!
 //! - The page says what the judge found in the proofs, and sets the provider's statements apart. It shows nothing of
-//!   the content without [`Certificate::describe_mail`] or [`Certificate::subject`] (test `the_page_says_what_was_proved`).
+//!   the content without [`Certificate::describe_mail`] or [`Certificate::subject`] (test
+//!   `the_page_says_what_was_proved`).
 //! - A recipient's copy has nothing of a mail that was not released (test `recipient_copy_hides_unreleased_content`).
 //! - Whoever reads a certificate trusts the embedded evidence alone ([`read()`] gives nothing else).
 //! - No text breaks the page or its conformity, whatever its length and characters (test `any_subject_fits_on_the_page`).
@@ -220,7 +221,8 @@ impl<'c> Certificate<'c> {
         Self { describes_mail: true, ..self }
     }
 
-    /// Makes the recipient's copy. Unless the mail was released, it has no sealed mail, opening, subject or description.
+    /// Makes the recipient's copy. Unless the mail was released, it has no sealed mail, opening, subject or
+    /// description.
     #[must_use]
     pub const fn for_recipient(self) -> Self {
         Self { is_for_recipient: true, ..self }

@@ -37,7 +37,11 @@ impl Summary {
         };
         let mut parts = (0..).zip(&message.parts).filter(is_attached);
         let summary = Self {
-            subject: message.subject().map(str::to_owned),
+            // Mail programs differ in which of several subjects they show.
+            subject: message
+                .subject()
+                .filter(|_| message.header_values("Subject").count() == 1)
+                .map(str::to_owned),
             message_id: message.message_id().map(|id| format!("<{id}>")),
             attachments: parts
                 .by_ref()

@@ -11,8 +11,8 @@
 //! | B-T | [`Sealer::with_timestamps`] | an RFC 3161 time stamp of the signature |
 //! | B-LT | also, the certificates name an OCSP responder or a CRL | their answers, in the document security store |
 //!
-//! The store is part of the signed revision, so a seal covers the whole file, and [`verify()`] rejects any later change.
-//! The seal is the provider's word. The proof inside does not depend on it.
+//! The store is part of the signed revision, so a seal covers the whole file, and [`verify()`] rejects any later
+//! change. The seal is the provider's word. The proof inside does not depend on it.
 
 mod cms;
 mod der;
@@ -82,9 +82,11 @@ pub struct Sealer {
     validity: (Timestamp, Timestamp),
     timestamps: Option<(Http, reqwest::Url)>,
     embeds_revocation_data: bool,
-    /// With the time until which it is reused.
-    cache: Arc<Mutex<Option<(Instant, Arc<ValidationData>)>>>,
+    cache: Arc<Mutex<Option<Cached>>>,
 }
+
+/// Validation data, and until when it is reused.
+type Cached = (Instant, Arc<ValidationData>);
 
 // The URL may contain a password.
 impl std::fmt::Debug for Sealer {

@@ -142,6 +142,9 @@ struct Field {
     has_revocation_data: bool,
 }
 
+/// The signed bytes, the signature between them, and what follows.
+type Split<'p> = ([&'p [u8]; 2], Vec<u8>, &'p [u8]);
+
 impl Field {
     /// The signature that covers the least of the file, and so was made first.
     fn find(document: &Document) -> Option<Self> {
@@ -173,8 +176,7 @@ impl Field {
         }
     }
 
-    /// The signed bytes, the signature between them, and what follows.
-    fn split<'p>(&self, pdf: &'p [u8]) -> Option<([&'p [u8]; 2], Vec<u8>, &'p [u8])> {
+    fn split<'p>(&self, pdf: &'p [u8]) -> Option<Split<'p>> {
         let [0, gap, start, length] = self.range? else { return None };
         let digits = pdf
             .get(gap..start)?

@@ -34,14 +34,14 @@ use evidence::{Evidence, find_sealed, no_proof, read_evidence};
 #[command(
     after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output mail.eml\n  fairpost verify \
                   --cluster cluster.trust certificate.pdf\n\n\
-                  Of a certificate, only the proof and the mail inside it count: nothing that is printed on its page. Its \
-                  seal is reported apart: it shows who issued the page.\n\n\
+                  Of a certificate, only the proof and the mail inside it count: nothing that is printed on its \
+                  page. Its seal is reported apart: it shows who issued the page.\n\n\
                   A proof of posting says by when the sender had the mail posted, and not what became of it.\n\n\
                   A proof of misconduct says which server signed two things that no honest server signs both.\n\n\
                   Exits with 0 if the proof holds, whichever verdict it is of, and, for a released mail, the content was \
                   shown to match; with 5 if it holds and no content was shown; with 6 if it proves that the sender \
-                  sealed something else than it signed, which is no proof of delivery; with 4 if it does not hold, or if the \
-                  seal, the posting or the opening that comes with it is not valid. \
+                  sealed something else than it signed, which is no proof of delivery; with 4 if it does not \
+                  hold, or if the seal, the posting or the opening that comes with it is not valid. \
                   Only the verdict \"released\" is a delivery."
 )]
 pub(crate) struct Verify {
@@ -50,8 +50,8 @@ pub(crate) struct Verify {
     /// The sealed mail that the proof is about: shows that it opens to what the sender signed. A certificate has it inside.
     #[arg(long, value_name = "SEALED")]
     mail: Option<PathBuf>,
-    /// The opening of the mail's commitment: shows what the sender wrote, also if it was never accepted. May be a certificate or a
-    /// saved mail that has it inside.
+    /// The opening of the mail's commitment: shows what the sender wrote, also if it was never accepted. May be a
+    /// certificate or a saved mail that has it inside.
     #[arg(long, value_name = "FILE", value_parser = named())]
     opening: Option<PathBuf>,
     /// Require a PDF with a seal from a CA in this PEM file. Include the CA of the time-stamp service.
@@ -83,7 +83,8 @@ impl Verify {
         let lacks_mail = self.output.is_some() && self.mail.is_none() && self.opening.is_none();
         let given = lacks_mail.then(|| read_evidence(&self.proof));
         if let Some(Ok(Evidence { sealed: None, opening: None, .. })) = given {
-            let message = "--output takes the sealed mail: give it with --mail, or a certificate that has it inside, or --opening";
+            let message = "--output takes the sealed mail: give it with --mail, or a certificate that has it \
+                           inside, or --opening";
             return Err(Usage(message.to_owned()).into());
         }
         let (trust, mut annex) = (self.cluster.load()?, Annex::default());

@@ -32,7 +32,8 @@ pub(crate) struct Pdf {
     /// Print this subject on the certificate, marked as not proved.
     #[arg(long, value_name = "TEXT", requires = "pdf")]
     subject: Option<String>,
-    /// Embed the opening from `fairpost seal --opening`: the certificate then proves what you wrote, and whoever has it can read that.
+    /// Embed the opening from `fairpost seal --opening`: the certificate then proves what you wrote, and whoever has it
+    /// can read that.
     #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
     pub(crate) opening: Option<PathBuf>,
     /// Print the URL of a verification page, also as a QR code.
@@ -104,7 +105,8 @@ impl Pdf {
         let pdf = match mail.map(|mail| certificate.write_with_mail(mail.part()?)) {
             Some(Err(certificate::Error::TooLong)) => {
                 say!(
-                    "The sealed mail is too long to be in the certificate: hand it on beside that, for `fairpost verify --mail`."
+                    "The sealed mail is too long to be in the certificate: hand it on beside that, for \
+                     `fairpost verify --mail`."
                 );
                 certificate.write()?
             }
@@ -121,7 +123,8 @@ impl Pdf {
         let Some(path) = &self.opening else { return Ok(None) };
         let mut found = opening::find(open(path)?, exchange).with_context(|| shown(path))?;
         if found.size()? > MAX_SEALED as u64 {
-            let message = "the opening is too long to be in a certificate: leave out --opening, and give it to `fairpost verify`";
+            let message = "the opening is too long to be in a certificate: leave out --opening, and give \
+                           it to `fairpost verify`";
             return Err(Usage(message.to_owned()).into());
         }
         let mut bytes = Vec::new();

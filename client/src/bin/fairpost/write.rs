@@ -68,8 +68,9 @@ pub(crate) struct Seal {
     /// Have the cluster confirm at once when the mail was posted, and write the proof of that to this file. For one recipient.
     #[arg(long, value_name = "FILE", value_parser = named())]
     post: Option<PathBuf>,
-    /// Write the opening of the mail's commitment to this file, or for several recipients into this directory. With it you can prove
-    /// what you wrote even if the mail is never accepted. It contains the mail unencrypted, and can't be made later.
+    /// Write the opening of the mail's commitment to this file, or for several recipients into this directory. With it
+    /// you can prove what you wrote even if the mail is never accepted. It contains the mail unencrypted, and can't be
+    /// made later.
     #[arg(long, value_name = "FILE", value_parser = named())]
     opening: Option<PathBuf>,
     /// Write to this file instead of standard output: whole, or not at all. In a folder, each recipient's mail gets a file with

@@ -101,7 +101,9 @@ async fn commands_prove_an_unanswered_mail() {
     assert_has(&case.fairpost("verify posted.pdf").expect(0), &["Commitment", "only a summary"]);
 
     case.fairpost("withdraw sealed.eml").expect(0);
-    case.fairpost("proof --pdf --posting posting --opening posted.pdf --time-zone Asia/Tokyo --output final.pdf sealed.eml").expect(0);
+    let evidence = "--posting posting --opening posted.pdf";
+    case.fairpost(&format!("proof --pdf {evidence} --time-zone Asia/Tokyo --output final.pdf sealed.eml"))
+        .expect(0);
     assert_has(&case.words(&case.read("final.pdf")), &["JST (UTC+09:00)", "notice.pdf"]);
     let said = case.fairpost("verify --output proved.eml final.pdf").expect(0);
     assert_has(&said, &["withdrawn", "Posted", "does not prove that the sealed mail would have opened"]);

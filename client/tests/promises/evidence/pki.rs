@@ -120,9 +120,8 @@ async fn serve(folder: &Path, stream: TcpStream) {
         "/tsa" => (200, answer(&["ts -reply -config openssl.cnf -queryfile request.der -out answer.der"])),
         "/ocsp" => (
             200,
-            answer(&[
-                "ocsp -index index.txt -CA ca.pem -rsigner ca.pem -rkey ca.key -ndays 7 -reqin request.der -respout answer.der",
-            ]),
+            answer(&["ocsp -index index.txt -CA ca.pem -rsigner ca.pem -rkey ca.key -ndays 7 \
+                  -reqin request.der -respout answer.der"]),
         ),
         "/crl" => (
             200,

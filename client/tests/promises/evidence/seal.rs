@@ -64,8 +64,8 @@ async fn validators_accept_a_seal_from_an_hsm() {
         let hsm = format!(
             "--pkcs11-module {SOFTHSM} --pkcs11-token {token} --pkcs11-key {key} --pkcs11-pin-file pin"
         );
-        let url = &pki.url;
-        case.fairpost(&format!("proof --pdf --seal-cert {certificate}.chain {hsm} --timestamp-url {url}/tsa --output out.pdf sealed"))
+        let output = format!("--timestamp-url {}/tsa --output out.pdf", pki.url);
+        case.fairpost(&format!("proof --pdf --seal-cert {certificate}.chain {hsm} {output} sealed"))
     };
     for key in ["rsa", "p256"] {
         proof(key, "provider", key).expect(0);

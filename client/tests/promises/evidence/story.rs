@@ -191,8 +191,11 @@ async fn long_stories_are_cut_visibly() {
     let name = "x".repeat(500);
     let part = format!("--b\r\nContent-Type: image/png; name={name}.png\r\n\r\nx\r\n");
     let nested = format!("--b\r\n{}\r\n", "Content-Type: message/rfc822\r\n\r\n".repeat(20_000));
-    let mail =
-        format!("Content-Type: multipart/mixed; boundary=b\r\n\r\n{}{nested}--b--\r\n", part.repeat(149));
+    let mail = format!(
+        "Subject: One\r\nSubject: Two\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n\
+         {}{nested}--b--\r\n",
+        part.repeat(149)
+    );
     let (mut sealed, mut opening, world) = (Vec::new(), Vec::new(), &case.world);
     let to = fairpost::seal::To::Card(&world.card());
     fairpost::seal::seal_with_opening(
@@ -220,6 +223,7 @@ async fn long_stories_are_cut_visibly() {
     keep("long.pdf", &pdf);
     let words = case.words(&pdf);
     assert_has(&words, &["50 more, which are not listed", "40 more events", "Page 2 of", "fairpost verify"]);
+    assert!(!words.contains("Subject"), "an ambiguous subject is not shown");
     assert_eq!(words.replace(' ', "").matches(".png(1bytes)").count(), 100);
 }
 

@@ -89,7 +89,8 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
     Ok(part)
 }
 
-/// Why these bytes are no proof. The parser's `error` helps whoever has a damaged one, and nobody who gave the wrong file.
+/// Why these bytes are no proof. The parser's `error` helps whoever has a damaged one, and nobody who gave the wrong
+/// file.
 pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     let why = if bytes.is_empty() {
         "it is empty: `fairpost proof` wrote nothing. Was there a verdict?"
