@@ -9,6 +9,8 @@ one, with Postfix's own `smtp-source` and `smtp-sink` at both ends. All of it li
 
 import argparse
 import contextlib
+import email
+import email.policy
 import http.client
 import os
 import pathlib
@@ -100,9 +102,15 @@ class Site:
             yield
 
     @contextlib.contextmanager
-    def gateway(self) -> Iterator[subprocess.Popen[bytes]]:
-        """The gateway, ready."""
-        configuration = self.folder / "gateway/gateway.toml"
+    def gateway(self, has_evidence: bool = True) -> Iterator[subprocess.Popen[bytes]]:
+        """The gateway, ready: with proofs of posting and the seal, or with neither."""
+        text = (self.folder / "gateway/gateway.toml").read_text()
+        # The demo's time-stamp authority has ended with it. A real one runs on another machine.
+        text = re.sub(r"^timestamp_url = .*\n", "", text, flags=re.MULTILINE)
+        if not has_evidence:
+            text = text[: text.index("[seal]")] + "[evidence]\nposting = false\n"
+        configuration = self.folder / "gateway/bench.toml"
+        configuration.write_text(text)
         (metrics,) = re.findall(r'^metrics_listen = "(.*)"', configuration.read_text(), re.MULTILINE)
         with self.running(self.binaries / "fairpost-gateway", "run", "--config", configuration) as process:
             until("the gateway", lambda: is_up(metrics))
@@ -176,19 +184,36 @@ class Turn:
     used: dict[str, float]
 
 
-def throughput(site: Site, rounds: int, count: int) -> tuple[list[Turn], list[Turn]]:
-    """Mails through Postfix alone, and through Postfix and gateway, by turns."""
-    turns: tuple[list[Turn], list[Turn]] = ([], [])
-    with site.sink(), site.gateway():
-        # Customers' identities, and Postfix's processes, are made with the first mails.
-        site.send(site.certified, 20, SIZE)
+@dataclass
+class Turns:
+    """The measurements of all rounds."""
+
+    alone: list[Turn]
+    # Without proofs of posting and seals.
+    plain: list[Turn]
+    certified: list[Turn]
+
+
+def turn(site: Site, port: str, count: int) -> Turn:
+    before = site.used()
+    delivered, told = site.send(port, count, SIZE)
+    used = {program: time / count for program, time in (site.used() - before).items()}
+    return Turn(60 * count / delivered, 60 * count / told, used)
+
+
+def throughput(site: Site, rounds: int, count: int) -> Turns:
+    """Mails through Postfix alone, and through the gateway without and with posting and sealing, by turns."""
+    turns = Turns([], [], [])
+    with site.sink():
         for _ in range(rounds):
-            for port, found in zip((site.alone, site.certified), turns, strict=True):
-                before = site.used()
-                delivered, told = site.send(port, count, SIZE)
-                used = {program: time / count for program, time in (site.used() - before).items()}
-                found.append(Turn(60 * count / delivered, 60 * count / told, used))
-            say(f"{turns[0][-1].delivered:.0f} mails a minute alone, {turns[1][-1].delivered:.0f} certified")
+            for has_evidence, found in ((False, turns.plain), (True, turns.certified)):
+                with site.gateway(has_evidence):
+                    # Identities, connections and Postfix's processes are made with the first mails.
+                    site.send(site.certified, 20, SIZE)
+                    found.append(turn(site, site.certified, count))
+            turns.alone.append(turn(site, site.alone, count))
+            alone, plain, certified = (found[-1].delivered for found in (turns.alone, turns.plain, turns.certified))
+            say(f"{alone:.0f} mails a minute alone, {plain:.0f} certified, {certified:.0f} with posting and sealing")
     return turns
 
 
@@ -238,6 +263,12 @@ LINK = r"on this page:\n+http://([\d.:]+)(/m/[0-9a-f]{32})\n"
 CODE = r"Your code: (\d{6})\n[^\0]*?http://[\d.:]+(/m/[0-9a-f]{32})\n"
 
 
+def text_of(path: pathlib.Path) -> str:
+    """A mail's plain text; empty while the file is incomplete."""
+    body = email.message_from_bytes(path.read_bytes(), policy=email.policy.default).get_body(("plain",))
+    return str(body.get_content()).replace("\r\n", "\n") if body else ""
+
+
 class Inbox:
     """What `smtp-sink` has written down, each mail in a file."""
 
@@ -251,8 +282,9 @@ class Inbox:
 
         def look() -> bool:
             for name in os.listdir(self.folder):
-                match = re.search(pattern, (self.folder / name).read_text(errors="replace"))
-                if match and (pattern, name) not in self.seen:
+                if (pattern, name) in self.seen or (pattern, name) in found:
+                    continue
+                if match := re.search(pattern, text_of(self.folder / name)):
                     found[(pattern, name)] = (match[1], match[2])
             return len(found) >= count
 
@@ -289,9 +321,9 @@ class Reader:
         return answer.headers.get("Set-Cookie", "")
 
 
-def section(turns: tuple[list[Turn], list[Turn]], answers: Answers, peaks: dict[int, int]) -> str:
+def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
     """What docs/performance.md says."""
-    alone, certified = turns
+    alone, plain, certified = turns.alone, turns.plain, turns.certified
     median = statistics.median
 
     def row(name: str, rates: list[float], of: list[Turn]) -> str:
@@ -305,6 +337,15 @@ def section(turns: tuple[list[Turn], list[Turn]], answers: Answers, peaks: dict[
         row("certified, until recipients have them", [turn.delivered for turn in certified], certified),
         row("certified, until senders were told, too", [turn.told for turn in certified], certified),
     ]
+
+    def cost(name: str, rate: Callable[[Turn], float]) -> str:
+        ratio = median(rate(both) / rate(neither) for both, neither in zip(certified, plain, strict=True))
+        return f"| {name} | {median(map(rate, plain)):,.0f} | {median(map(rate, certified)):,.0f} | {ratio:.2f} |"
+
+    def cpu(program: str) -> str:
+        before, after = (median(turn.used.get(program, 0) for turn in of) for of in (plain, certified))
+        return f"from {before:.1f} to {after:.1f} ms"
+
     memory = [f"| {size / 1e6:g} MB | {peak / 1e6:.0f} MB |" for size, peak in peaks.items()]
     return f"""{HEADING}
 Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffinity(0))} cores. Postfix alone and Postfix with the gateway had {len(alone)} turns each; the medians stand here.
@@ -314,6 +355,15 @@ Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffin
 {chr(10).join(rows)}
 
 A certified mail passes through Postfix's queue twice, before and after it is sealed, and the notice to its sender once more. Postfix alone computes {work:.1f} times as long for it as for an ordinary mail. So where Postfix keeps all cores busy, {1 / work:.2f} of its own rate is the most that any gateway could reach.
+
+Those mails have a proof of posting, which the sender gets as a sealed PDF (key in a file, no time stamp). The same run without both:
+
+| mails a minute | without posting and sealing | with them | ratio |
+| --- | --: | --: | --: |
+{cost("until recipients have them", lambda turn: turn.delivered)}
+{cost("until senders were told, too", lambda turn: turn.told)}
+
+They raise the CPU time for a mail {cpu("fairpost-gateway")} in the gateway, and {cpu("fairpostd")} in the cluster.
 
 From "accept" to the readable page {answers.people} people at once wait {answers.part(50):.0f} ms (median) and {answers.part(95):.0f} ms (p95). Gateway and cluster compute {answers.used:.0f} ms for each of them.
 

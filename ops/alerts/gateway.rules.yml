@@ -104,3 +104,35 @@ groups:
           summary: "An authority of {{ $labels.job }} ends soon"
           description: "The certificate of the authority for {{ $labels.authority }} ends in {{ $value | humanizeDuration }}. Then nobody whom it certified can take part."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayauthorityexpiry"
+
+      - alert: FairpostGatewaySealFails
+        expr: max by (job, instance) (fairpost_gateway_seal_failing) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} can't seal certificates"
+          description: "Senders wait for their certificates until the HSM and the time-stamp authority answer. Nothing is lost."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaysealfails"
+
+      - alert: FairpostGatewaySealExpiry
+        expr: min by (job) (fairpost_gateway_seal_not_after_timestamp_seconds) - time() < 30 * 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The seal's certificate of {{ $labels.job }} expires soon"
+          description: "It expires within 30 days. Then no delivery certificate is written."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaysealexpiry"
+
+      - alert: FairpostGatewayFactorServiceFails
+        expr: >-
+          sum by (job, service) (increase(fairpost_gateway_factor_calls_total{result="failed"}[30m]))
+          / sum by (job, service) (increase(fairpost_gateway_factor_calls_total[30m])) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.service }} service of {{ $labels.job }} fails"
+          description: "Recipients who need this second factor can't accept their mails."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayfactorservicefails"

@@ -116,7 +116,7 @@ async fn copy_files(
             match (absent, live) {
                 (None, _) => copied.files += 1,
                 (Some(file), _) if !file.is_required => {}
-                (Some(file), Some(live)) if !live.has_exchange(&file.exchange).await? => {}
+                (Some(file), Some(live)) if !live.still_needs(&file).await? => {}
                 (Some(file), _) => copied.missing_files.push(file.name),
             }
         }

@@ -15,6 +15,7 @@ use futures::future::join_all;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};
 
+use crate::breaker::Breaker;
 use crate::config::Cluster as Settings;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -23,12 +24,16 @@ const REVOCATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a cluster that did not answer that is not asked again.
 const REVOCATION_BACKOFF: Duration = Duration::from_secs(10);
 
+/// How long a request that every mail needs may hold a place in the task queue.
+const GUARDED_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A cluster, and the way to ask it.
 pub struct Cluster {
     /// Its name in the configuration.
     pub name: String,
     /// Asks it.
     pub client: Client,
+    breaker: Breaker,
     /// When it last failed to answer about a revocation.
     silent_at: Mutex<Option<Instant>>,
 }
@@ -37,6 +42,20 @@ impl Cluster {
     /// Its genesis and views, as far as the gateway has followed it.
     pub fn trust(&self) -> Arc<Trust> {
         self.client.known_trust()
+    }
+
+    /// Makes a request that fails quickly while the cluster is down. The outer error is worth a retry, the inner not.
+    pub(crate) async fn ask_guarded<T>(
+        &self,
+        request: impl Future<Output = Result<T, client::Error>>,
+    ) -> anyhow::Result<Result<T, client::Error>> {
+        let request = async {
+            match timeout(GUARDED_TIMEOUT, request).await.context("no quorum answered in time")? {
+                Err(error) if !matches!(error, client::Error::Rejected(_)) => Err(error.into()),
+                answer => Ok(answer),
+            }
+        };
+        self.breaker.call(request).await
     }
 
     async fn is_revoked(&self, identity: &Identity) -> Option<bool> {
@@ -67,7 +86,15 @@ impl Clusters {
             let trust = trust::load(trust).with_context(|| format!("the cluster {name:?}"))?;
             let trust = trust::newest(data, trust);
             let client = Client::new(trust, client::Options::default())?;
-            Ok((Cluster { name: name.clone(), client, silent_at: Mutex::default() }, *weight))
+            Ok((
+                Cluster {
+                    name: name.clone(),
+                    client,
+                    breaker: Breaker::default(),
+                    silent_at: Mutex::default(),
+                },
+                *weight,
+            ))
         });
         Ok(Self(clusters.collect::<anyhow::Result<_>>()?))
     }
@@ -101,6 +128,12 @@ impl Clusters {
         let all: u64 = self.0.iter().map(|(_, weight)| u64::from(*weight)).sum();
         ensure!(all > 0, "no cluster takes new mails: give one in [[clusters]] a weight above 0");
         self.at(rand::thread_rng().gen_range(0..all)).context("the weights have changed")
+    }
+
+    /// The most days to accept that every cluster allows.
+    pub fn max_days(&self) -> u32 {
+        let longest = self.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime);
+        longest.min().map_or(0, |longest| u32::try_from(longest.millis() / 86_400_000).unwrap_or(u32::MAX))
     }
 
     /// The cluster whose part of all weights this place is in.

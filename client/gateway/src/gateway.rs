@@ -1,14 +1,21 @@
 //! What every part of the gateway works with.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
+use fairpost::Address;
 use tokio::sync::watch;
 
+use crate::brand::{Brand, Brands};
 use crate::cards::Cards;
 use crate::clusters::Clusters;
 use crate::config::Config;
 use crate::customers::Customers;
+use crate::i18n::{Catalog, Texts};
+use crate::oidc::OpenIdProvider;
+use crate::seal::Seal;
+use crate::sms::SmsService;
 use crate::smtp::Relay;
 use crate::store::Store;
 use crate::vault::Vault;
@@ -34,6 +41,16 @@ pub struct Gateway {
     pub vault: Vault,
     /// Calls customers' programs.
     pub webhooks: Webhooks,
+    /// The texts of mails and pages.
+    pub texts: Catalog,
+    /// The provider's and the customers' names and logos.
+    pub brands: Brands,
+    /// Seals certificates.
+    pub seal: Option<Seal>,
+    /// Sends codes by SMS.
+    pub sms: Option<SmsService>,
+    /// OpenID providers, by name.
+    pub oidc: BTreeMap<String, OpenIdProvider>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -45,8 +62,17 @@ impl Gateway {
     /// What can't be opened, by its name in the configuration.
     pub async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
         let vault = Vault::open(&config.keys, &config.recovery).context("keys")?;
+        let texts = Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
+        let brands = Brands::open(&config)?;
+        let seal = config.seal.as_ref().map(Seal::open).transpose().context("[seal]")?;
+        let sms = config.sms.as_ref().map(SmsService::open).transpose().context("[sms]")?;
+        let oidc = config.oidc.iter().map(|(name, settings)| {
+            Ok((name.clone(), OpenIdProvider::open(settings).with_context(|| format!("[oidc.{name}]"))?))
+        });
+        let oidc = oidc.collect::<anyhow::Result<_>>()?;
         let store = Store::open(&config.database(), &config.files(), vault.clone()).await?;
         let clusters = Arc::new(Clusters::open(&config.clusters, &config.data).context("clusters")?);
+        check_days(&config, &clusters)?;
         let customers = Customers::new(&config, store.clone(), vault.clone(), Arc::clone(&clusters))
             .context("customers")?;
         let cards = Cards::new(&config.cards, &store).context("cards")?;
@@ -63,8 +89,19 @@ impl Gateway {
             inbound_relay,
             vault,
             webhooks,
+            texts,
+            brands,
+            seal,
+            sms,
+            oidc,
             is_stopping,
         }))
+    }
+
+    /// The brand of a customer's mails, or without one the provider's, and a language in that brand's time zone.
+    pub(crate) fn presentation(&self, customer: Option<&Address>, language: &str) -> (Arc<Brand>, Texts) {
+        let brand = self.brands.of(customer);
+        (Arc::clone(brand), self.texts.get(language).in_zone(&brand.zone))
     }
 
     /// Has all parts finish what they have begun, and end.
@@ -80,4 +117,13 @@ impl Gateway {
             let _ = is_stopping.wait_for(|is_stopping| *is_stopping).await;
         }
     }
+}
+
+/// Refuses a default deadline that a cluster would refuse for every mail.
+pub(crate) fn check_days(config: &Config, clusters: &Clusters) -> anyhow::Result<()> {
+    let max = clusters.max_days();
+    for (table, days) in config.profiles().filter_map(|(table, profile)| Some((table, profile.days?))) {
+        ensure!((1..=max).contains(&days), "{table}.days is {days}, and the clusters allow 1 to {max} days");
+    }
+    Ok(())
 }

@@ -12,13 +12,14 @@
 //!
 //! | module | its job |
 //! |---|---|
-//! | [`check`], [`demo`] | finds what is wrong; shows all parts on one machine |
-//! | [`run`], [`backup`] | starts and stops the parts; copies the data |
+//! | [`check`], [`demo`], [`init`] | finds what is wrong; shows all parts on one machine; writes a first configuration |
+//! | [`run`], [`backup`], [`export`] | starts and stops the parts; copies the data; writes a customer's evidence |
 //! | [`lmtp`], [`api`], [`pickup`], [`well_known`], [`monitor`] | front ends: Postfix, programs, recipients, other providers, Prometheus |
-//! | [`queue`] | runs tasks: deliver, poll, withdraw, notify, clean up |
-//! | [`certify`] | seals and stores a mail, for `lmtp` and `api` |
+//! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
+//! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`authority`] | outgoing adapters |
+//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`authority`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
+//! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | what depends on nothing of the above |
 //!
@@ -26,11 +27,14 @@
 //!
 //! - What was answered with 250 is stored, synced, and reaches an end: a mail's stage and its next tasks change in one
 //!   transaction ([`store::Store::complete`]).
-//! - An original is kept nowhere. What is stored of a mail is sealed, and encrypted for the gateway's keys.
+//! - All that is stored of a mail is encrypted for the gateway's keys. Its original is kept only until the sender's first
+//!   notification, unless her domain has opted in.
 
 pub mod api;
 pub mod authority;
 pub mod backup;
+pub mod brand;
+mod breaker;
 pub mod cards;
 pub mod certify;
 pub mod check;
@@ -39,19 +43,26 @@ pub mod config;
 pub mod customers;
 pub mod demo;
 mod dsn;
+pub mod evidence;
+pub mod export;
 pub mod files;
 pub mod gateway;
 pub mod i18n;
+pub mod init;
 mod internet;
 pub mod lmtp;
+mod message;
 pub mod metrics;
 mod mime;
 pub mod model;
 pub mod monitor;
+pub mod oidc;
 pub mod pickup;
 pub mod queue;
 mod recent;
 pub mod run;
+pub mod seal;
+pub mod sms;
 pub mod smtp;
 pub mod store;
 #[cfg(test)]

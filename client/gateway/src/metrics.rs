@@ -12,7 +12,7 @@ const BUCKETS: [f64; 14] = [1e-3, 3e-3, 10e-3, 30e-3, 0.1, 0.2, 0.3, 0.5, 1.0, 2
 /// The answers over LMTP that there usually are: a counter that begins with its first event hides that one.
 const ANSWERS: [u16; 8] = [250, 451, 452, 550, 552, 553, 554, 555];
 /// What is done with mails.
-pub(crate) const TASKS: [&str; 5] = ["deliver", "follow", "withdraw", "notify", "call"];
+pub(crate) const TASKS: [&str; 7] = ["deliver", "post", "remind", "follow", "withdraw", "notify", "call"];
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +89,25 @@ pub fn code_bounced() {
     codes("bounced").increment(1);
 }
 
+/// A certificate was sealed, or could not be.
+pub fn sealed(is_sealed: bool) {
+    seals(is_sealed).increment(1);
+    gauge!("fairpost_gateway_seal_failing").set(u8::from(!is_sealed));
+}
+
+/// The SMS service or an OpenID provider was called, and answered or failed.
+pub fn factor_service_called(service: &'static str, is_answered: bool) {
+    factor_calls(service, is_answered).increment(1);
+}
+
+fn seals(is_sealed: bool) -> ::metrics::Counter {
+    counter!("fairpost_gateway_seals_total", "result" => if is_sealed { "sealed" } else { "failed" })
+}
+
+fn factor_calls(service: &'static str, is_answered: bool) -> ::metrics::Counter {
+    counter!("fairpost_gateway_factor_calls_total", "service" => service, "result" => taken(is_answered))
+}
+
 fn answers(code: u16) -> ::metrics::Counter {
     counter!("fairpost_gateway_submissions_total", "code" => code.to_string())
 }
@@ -159,6 +178,15 @@ fn describe() {
     describe_counter!("fairpost_gateway_pickups_total", "what recipients did on their pages");
     describe_counter!("fairpost_gateway_codes_total", "codes mailed to recipients, and wrong ones typed");
     describe_counter!("fairpost_gateway_webhooks_total", "calls of customers' programs");
+    describe_counter!("fairpost_gateway_seals_total", "tries to seal a certificate");
+    describe_gauge!("fairpost_gateway_seal_failing", "1 if the last try to seal a certificate failed");
+    gauge!("fairpost_gateway_seal_failing").set(0);
+    let expiry = "expiry of the seal's certificate, since 1970";
+    describe_gauge!("fairpost_gateway_seal_not_after_timestamp_seconds", Unit::Seconds, expiry);
+    describe_counter!(
+        "fairpost_gateway_factor_calls_total",
+        "calls of the SMS service and of OpenID providers"
+    );
     ANSWERS.into_iter().for_each(|code| answers(code).increment(0));
     TASKS.into_iter().for_each(|task| failures(task).increment(0));
     PickUp::ALL.into_iter().for_each(|event| pickups(event).increment(0));
@@ -167,6 +195,8 @@ fn describe() {
     [true, false].into_iter().for_each(|is_taken| {
         webhooks(is_taken).increment(0);
         relays(is_taken).increment(0);
+        seals(is_taken).increment(0);
+        ["sms", "oidc"].into_iter().for_each(|service| factor_calls(service, is_taken).increment(0));
     });
     gauge!("fairpost_gateway_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1);
     gauge!("fairpost_gateway_start_time_seconds").set(seconds(fairpost::now()));

@@ -15,10 +15,21 @@ use fairpost_proto::view::{Constitution, Member, Parameters, View};
 use sqlx::any::install_default_drivers;
 use sqlx::{AnyConnection, Connection as _};
 
-use crate::certify::{Original, certify};
+use crate::certify::{Original, Refusal, certify};
 use crate::model::Mail;
 use crate::vault::Vault;
 use crate::{Config, Gateway};
+
+pub(crate) const PNG: &[u8] = include_bytes!("demo/logo.png");
+
+/// Writes a seal's key and certificate into this directory, and returns the table `[seal]` for them.
+pub(crate) fn write_seal(directory: &Path, timestamp_url: &str) -> String {
+    let seal = fairpost::pades::generate("Test Provider").unwrap();
+    std::fs::write(directory.join("seal.crt"), &seal.chain_pem).unwrap();
+    std::fs::write(directory.join("seal.key"), &seal.key_pem).unwrap();
+    std::fs::set_permissions(directory.join("seal.key"), std::fs::Permissions::from_mode(0o600)).unwrap();
+    format!("[seal]\ncertificate = 'seal.crt'\nkey = 'seal.key'\ntimestamp_url = '{timestamp_url}'\n")
+}
 
 impl postgres::Server {
     /// The address of a new, empty database.
@@ -130,16 +141,16 @@ pub(crate) fn vault() -> Vault {
 
 /// Certifies a mail with this subject, and a text that begins with `Text of`.
 pub(crate) async fn send(gateway: &Gateway, from: &str, to: &str, subject: &str) -> Mail {
-    let original = Original {
-        sender: Address::parse(from).unwrap(),
-        recipient: Address::parse(to).unwrap(),
-        mail: format!("From: {from}\r\nSubject: {subject}\r\n\r\nText of {subject}\r\n").into_bytes(),
-        language: None,
-        lifetime: None,
-        key: None,
-        max_bytes: None,
-    };
-    Box::pin(certify(gateway, original)).await.unwrap()
+    submit(gateway, from, to, &format!("From: {from}\r\nSubject: {subject}\r\n\r\nText of {subject}\r\n"))
+        .await
+        .unwrap()
+}
+
+/// Certifies a whole mail.
+pub(crate) async fn submit(gateway: &Gateway, from: &str, to: &str, mail: &str) -> Result<Mail, Refusal> {
+    let original =
+        Original::new(Address::parse(from).unwrap(), Address::parse(to).unwrap(), mail.as_bytes().to_vec());
+    Box::pin(certify(gateway, original)).await
 }
 
 /// The files at or below `path` that contain these bytes.

@@ -9,6 +9,7 @@ use std::io::{self, BufRead, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use age::secrecy::ExposeSecret as _;
 use age::stream::StreamReader;
 use age::x25519::{Identity, Recipient};
 use age::{Decryptor, Encryptor};
@@ -88,6 +89,13 @@ impl Vault {
     }
 }
 
+/// A new key as `age-keygen` writes it, and its public part.
+pub fn generate_key() -> (Zeroizing<String>, String) {
+    let key = Identity::generate();
+    let public = key.to_public().to_string();
+    (Zeroizing::new(format!("# public key: {public}\n{}\n", key.to_string().expose_secret())), public)
+}
+
 /// What every age file begins with.
 pub(crate) const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 
@@ -116,8 +124,6 @@ fn read_identities(text: &str) -> anyhow::Result<Vec<Identity>> {
 mod tests {
     use std::fs::{Permissions, set_permissions, write};
     use std::os::unix::fs::PermissionsExt as _;
-
-    use age::secrecy::ExposeSecret as _;
 
     use super::*;
 

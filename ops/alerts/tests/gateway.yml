@@ -206,3 +206,62 @@ tests:
       - eval_time: 8m
         alertname: FairpostGatewayRelayRefuses
         exp_alerts: []
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_seal_failing{job="mail-gateway", instance="g1"}', values: '0x20 1x180'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: FairpostGatewaySealFails
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, instance: g1, severity: warning}
+            exp_annotations:
+              summary: "g1 of mail-gateway can't seal certificates"
+              description: "Senders wait for their certificates until the HSM and the time-stamp authority answer. Nothing is lost."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaysealfails"
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_seal_failing{job="mail-gateway", instance="g1"}', values: '0x160 1x10 0x30'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: FairpostGatewaySealFails
+        exp_alerts: []
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_seal_not_after_timestamp_seconds{job="mail-gateway", instance="g1"}', values: '864000x200'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: FairpostGatewaySealExpiry
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, severity: warning}
+            exp_annotations:
+              summary: "The seal's certificate of mail-gateway expires soon"
+              description: "It expires within 30 days. Then no delivery certificate is written."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaysealexpiry"
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_seal_not_after_timestamp_seconds{job="mail-gateway", instance="g1"}', values: '8640000x200'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: FairpostGatewaySealExpiry
+        exp_alerts: []
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_factor_calls_total{job="mail-gateway", instance="g1", service="sms", result="failed"}', values: '0+1x200'}
+      - {series: 'fairpost_gateway_factor_calls_total{job="mail-gateway", instance="g1", service="sms", result="taken"}', values: '7x200'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: FairpostGatewayFactorServiceFails
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, service: sms, severity: warning}
+            exp_annotations:
+              summary: "The sms service of mail-gateway fails"
+              description: "Recipients who need this second factor can't accept their mails."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayfactorservicefails"
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_factor_calls_total{job="mail-gateway", instance="g1", service="sms", result="failed"}', values: '0+1x200'}
+      - {series: 'fairpost_gateway_factor_calls_total{job="mail-gateway", instance="g1", service="sms", result="taken"}', values: '0+9x200'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: FairpostGatewayFactorServiceFails
+        exp_alerts: []

@@ -111,6 +111,19 @@ PANELS = [
         [(f"sum by (result) ({rate('fairpost_gateway_webhooks_total')})", "{{result}}")],
     ),
     panel(
+        "Seals",
+        "Certificates that were sealed, and tries that failed.",
+        "reqps",
+        [(f"sum by (result) ({rate('fairpost_gateway_seals_total')})", "{{result}}")],
+    ),
+    panel(
+        "Second factors",
+        "Calls of the SMS service and of OpenID providers.",
+        "none",
+        [(f"sum by (service, result) ({increase('fairpost_gateway_factor_calls_total')})", "{{service}} {{result}}")],
+        min=0,
+    ),
+    panel(
         "Versions",
         "Gateways by the version that they run.",
         "none",

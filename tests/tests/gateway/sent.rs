@@ -75,6 +75,8 @@ async fn memory_stays_with_the_longest_mail() {
     };
     site.mails.submit("anna@example.org", &["ben@example.net"], &mail(200)).await.unwrap();
     site.mails.arrived("ben@example.net", 1).await.unwrap();
+    // The first certificate loads fonts and code, once.
+    site.mails.arrived("anna@example.org", 1).await.unwrap();
     let before = site.gateway.memory();
     site.mails.submit("anna@example.org", &["ben@example.net"], &mail(340_000)).await.unwrap();
     let long = site
@@ -87,6 +89,7 @@ async fn memory_stays_with_the_longest_mail() {
         .max()
         .unwrap();
     assert!(long > 23_000_000, "{long} bytes");
+    site.mails.arrived("anna@example.org", 2).await.unwrap();
     let more = site.gateway.memory() - before;
     assert!(more < 8_000, "{more} kB more for a mail of 17 MB");
 }

@@ -97,11 +97,37 @@ pub(super) fn parse<T: DeserializeOwned>(mut spool: Spool) -> Result<T, Problem>
     let mut bytes = Vec::new();
     spool.read_to_end(&mut bytes).map_err(Problem::internal)?;
     let is_marked = MARKS.iter().any(|mark| bytes.starts_with(mark));
-    let parsed =
-        if is_marked { serde_json::from_str(&armor::text(&bytes)) } else { serde_json::from_slice(&bytes) };
-    parsed.map_err(|error| {
-        let detail =
-            format!("The JSON can't be read: {error}. /v1/openapi.json has all fields, with examples.");
-        Problem::new(Code::InvalidRequest, detail)
-    })
+    if is_marked {
+        bytes = armor::text(&bytes).into_bytes();
+    }
+    let mut json = serde_json::Deserializer::from_slice(&bytes);
+    let parsed = serde_path_to_error::deserialize(&mut json).map_err(named)?;
+    json.end().map_err(|error| unreadable(&error))?;
+    Ok(parsed)
+}
+
+/// The same for JSON that is parsed already.
+pub(super) fn from_value<T: DeserializeOwned>(value: serde_json::Value) -> Result<T, Problem> {
+    serde_path_to_error::deserialize(value).map_err(named)
+}
+
+/// The problem, with the field that is wrong, unknown or missing.
+fn named(error: serde_path_to_error::Error<serde_json::Error>) -> Problem {
+    let (path, text) = (error.path().to_string(), error.inner().to_string());
+    let missing = text.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
+    let field = [Some(path.as_str()).filter(|path| *path != "."), missing]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(".");
+    let mut problem = unreadable(error.inner());
+    if field == "to" && text.starts_with("invalid type: sequence") {
+        problem.detail = "`to` is one address here. `POST /v1/batches` takes a list.".to_owned();
+    }
+    Problem { field: Some(field).filter(|field| !field.is_empty() && error.inner().is_data()), ..problem }
+}
+
+fn unreadable(error: &serde_json::Error) -> Problem {
+    let detail = format!("The JSON can't be read: {error}. /v1/openapi.json has all fields, with examples.");
+    Problem::new(Code::InvalidRequest, detail)
 }

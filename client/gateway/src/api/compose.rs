@@ -6,6 +6,7 @@
 //!   (`line_breaks_add_no_header_lines`).
 //! - The same fields and the same [`Attempt`] make the same bytes (`the_same_request_makes_the_same_mail`).
 
+use std::collections::BTreeMap;
 use std::io::{Seek as _, Write as _};
 
 use base64::Engine as _;
@@ -22,9 +23,11 @@ use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
+use super::options::NewFactor;
 use super::problem::Problem;
 use super::repeats::Attempt;
-use crate::model::domain;
+use crate::certify::{Requested, Waiver};
+use crate::model::{Delay, domain};
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
 const LONGEST_TEXT: usize = 900;
@@ -49,7 +52,7 @@ pub(super) struct NewMail {
     /// Who sends: an address that the key is for, with a name or without one.
     #[schema(example = "Anna Muster <anna@example.org>")]
     from: String,
-    /// Who receives: one address, with a name or without one. Each recipient gets a mail of his own, by a request of its own.
+    /// Who receives: one address, with a name or without one. `POST /v1/batches` takes several.
     #[schema(example = "ben@example.net")]
     to: String,
     /// The subject. The recipient sees it only once he has accepted.
@@ -65,12 +68,34 @@ pub(super) struct NewMail {
     #[serde(default)]
     #[schema(example = json!([{"name": "contract.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"}]))]
     attachments: Vec<Attachment>,
-    /// How many days the recipient has to accept; three if nothing is said.
+    /// How many days the recipient has to accept; if nothing is said, your provider's default, else three.
     #[schema(example = 7)]
     pub(super) days: Option<u32>,
-    /// The language in which the recipient is asked to accept: `en`, `de` or `it`.
+    /// The language in which the recipient is asked to accept: `en`, `de`, `es`, `fr`, `it`, or one that your provider has added.
     #[schema(example = "de")]
     pub(super) language: Option<String>,
+    /// Where replies to the invitation and to the mail go.
+    #[schema(example = "claims@example.org")]
+    reply_to: Option<String>,
+    /// When the recipient is reminded, counted from now: up to five times such as `3d`, `12h` or `30m`.
+    #[schema(value_type = Option<Vec<String>>, example = json!(["2d", "5d"]))]
+    reminders: Option<Vec<Delay>>,
+    /// A second factor.
+    #[schema(value_type = NewFactor, required = false)]
+    factor: Option<NewFactor>,
+    /// If the mail has a second factor and the recipient a card, which is given up: `card` or `factor`. Else the mail is refused.
+    #[schema(value_type = Option<String>, example = "card")]
+    waive: Option<Waiver>,
+    /// Whether the sender gets notifications by mail. Without them she gets no opening, unless her domain's are kept.
+    #[schema(example = false)]
+    notify: Option<bool>,
+    /// Your own reference, by which mails can be listed. The recipient does not see it.
+    #[schema(example = "claim-1027")]
+    reference: Option<String>,
+    /// Up to 50 keys and values of your own, which come back with the mail and its events.
+    #[serde(default)]
+    #[schema(example = json!({"customer": "4711"}))]
+    metadata: BTreeMap<String, String>,
 }
 
 /// A file that comes with a mail.
@@ -103,6 +128,19 @@ pub(super) struct Composed {
 }
 
 impl NewMail {
+    /// Takes the options out.
+    pub(super) fn requested(&mut self) -> Result<Requested, Problem> {
+        Ok(Requested {
+            days: self.days,
+            reminders: self.reminders.take(),
+            factor: self.factor.take().map(NewFactor::into_factor).transpose()?,
+            waive: self.waive,
+            notify: self.notify,
+            reference: self.reference.take(),
+            metadata: std::mem::take(&mut self.metadata),
+        })
+    }
+
     /// Writes the mail.
     pub(super) fn compose(self, attempt: &Attempt) -> Result<Composed, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
@@ -111,13 +149,16 @@ impl NewMail {
         let message_id = format!("{seed}@{}", domain(&from.address));
         let (sender, recipient) = (from.address.clone(), to.address.clone());
         let body = body(self.text, self.html, self.attachments, &seed)?;
-        let message = MessageBuilder::new()
+        let mut message = MessageBuilder::new()
             .date(attempt.time.seconds())
             .from(from.into_header())
             .to(to.into_header())
             .subject(self.subject)
             .message_id(MessageId::new(message_id))
             .body(body);
+        if let Some(reply_to) = &self.reply_to {
+            message = message.reply_to(Mailbox::read("reply_to", reply_to)?.into_header());
+        }
         let mut mail = Spool::new().map_err(Problem::internal)?;
         message.write_to(&mut mail).and_then(|()| mail.flush()).map_err(Problem::internal)?;
         mail.rewind().map_err(Problem::internal)?;

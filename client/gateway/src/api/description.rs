@@ -9,23 +9,33 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 
 use super::problem::{self, Code, Problem};
-use super::{Route, hand_in, mails, routes, webhooks};
+use super::{Route, batch, events, evidence, hand_in, mails, routes, usage, webhooks};
 use crate::model::{Event, Stage};
 
 #[derive(OpenApi)]
 #[openapi(
     info(
         title = "Fairpost",
-        description = "Certified mail for those who send from their own software: the recipient can read a mail if and only if you can prove that it was delivered.\n\nEach request has the header `Authorization: Bearer fp_…` with a key that your provider gives you. A POST with the header `Idempotency-Key` can be sent again without being done twice. Errors are `application/problem+json` (RFC 9457): decide by `code`, and read `detail`."
+        description = "Certified mail for those who send from their own software: the recipient can read a mail if and only if you can prove that it was delivered.\n\nEach request has the header `Authorization: Bearer fp_…` with a key that your provider gives you. A POST with the header `Idempotency-Key` can be sent again without being done twice. Errors are `application/problem+json` (RFC 9457): decide by `code`, and read `detail`. Each answer has a header `Request-Id`, which your provider finds in its log."
     ),
     paths(
         hand_in::hand_in,
         mails::list,
         mails::show,
         mails::withdraw,
-        mails::certificate,
-        mails::proof,
-        mails::sealed,
+        mails::remind,
+        batch::send,
+        usage::show,
+        evidence::certificate,
+        evidence::proof,
+        evidence::sealed,
+        evidence::posting,
+        evidence::posting_certificate,
+        evidence::opening,
+        events::list,
+        events::resend,
+        webhooks::test,
+        webhooks::roll_secret,
         webhooks::add,
         webhooks::list,
         webhooks::show,
@@ -72,6 +82,7 @@ pub(super) fn document() -> Value {
             set(&mut document, &responses, &status, json!({"description": description, "content": content}));
         }
     }
+    describe_batch(&mut document);
     let stages = Stage::ALL.map(Stage::name);
     set(&mut document, "/components/schemas/Mail/properties/stage", "enum", json!(stages));
     set(&mut document, "/components/schemas/Event/properties/type", "enum", json!(Event::kinds()));
@@ -87,6 +98,20 @@ pub(super) fn document() -> Value {
         Event::kinds().into_iter().map(|kind| (kind.clone(), event(&kind))).collect();
     set(&mut document, "", "webhooks", json!(events));
     document
+}
+
+/// A batch has the fields of one mail, with a list in `to`.
+fn describe_batch(document: &mut Value) {
+    let mut schema = document.pointer("/components/schemas/NewMail").cloned().unwrap_or_default();
+    let to = json!({
+        "type": "array", "items": {"type": "string"}, "minItems": 1, "maxItems": batch::MAX_RECIPIENTS,
+        "description": "Who receives: addresses, each with a name or without one.",
+        "example": ["ben@example.net", "Carla <carla@example.com>"],
+    });
+    set(&mut schema, "/properties", "to", to);
+    set(document, "/components/schemas", "NewBatch", schema);
+    let content = "/paths/~1v1~1batches/post/requestBody/content/application~1json";
+    set(document, content, "schema", json!({"$ref": "#/components/schemas/NewBatch"}));
 }
 
 /// For each status of a route's problems, what its codes mean.
@@ -109,7 +134,7 @@ fn event(kind: &str) -> Value {
         "parameters": [
             header("webhook-id", "The event's id: a repeat has the same one."),
             header("webhook-timestamp", "When it was sent, in seconds since 1970: refuse what is older than five minutes."),
-            header("webhook-signature", "`v1,` and the HMAC-SHA-256 of id, timestamp and body with dots between, in base64."),
+            header("webhook-signature", "`v1,` and the HMAC-SHA-256 of id, timestamp and body with dots between, in base64. After a secret was rolled there are two, with a space between."),
         ],
         "requestBody": {"required": true, "content": {"application/json": {"schema": schema}}},
         "responses": {"2XX": {"description": "Taken. Anything else: it comes again."}, "410": {"description": "No more events, please."}},

@@ -5,8 +5,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use fairpost::Address;
 use fairpost::spool::Spool;
-use fairpost::{Address, Span};
 use serde::Deserialize;
 
 use super::compose::{Composed, NewMail};
@@ -14,13 +14,11 @@ use super::problem::{Code, Problem};
 use super::repeats::{Answer, Attempt, HEADER, once};
 use super::{Shared, body, parameters, whole_mail};
 use crate::certify::{Original, Refusal, certify};
-use crate::clusters::Clusters;
-use crate::i18n::Language;
+use crate::i18n::Catalog;
 use crate::model::{Key, MailObject, Owner, is_same};
 
 /// The media type of a whole mail.
 const WHOLE_MAIL: &str = "message/rfc822";
-const DAY: u64 = 86_400;
 
 /// What is said of a mail beside the mail itself.
 #[derive(Debug, Default, Deserialize)]
@@ -35,12 +33,12 @@ struct Wishes {
 ///
 /// The gateway seals it, sends it, and tells what becomes of it. Once this is answered, the mail can't be lost.
 ///
-/// Send JSON, or a whole mail as `message/rfc822` with its recipient in `to`. Each recipient gets a mail of his own, by a request of its own. A mail that was handed in before (same sender, recipient, Message-ID and content) is not sent again: the answer is about the first one.
+/// Send JSON, or a whole mail as `message/rfc822` with its recipient in `to`. A whole mail takes its options from header fields such as `Fairpost-Passphrase`. A mail that was handed in before (same sender, recipient, Message-ID and content) is not sent again: the answer is about the first one.
 #[utoipa::path(post, path = "/v1/mails", operation_id = "send_mail", tag = "Mails",
     params(
         ("to" = Option<String>, Query, description = "Who receives; for `message/rfc822`, whose own header does not count.", example = "ben@example.net"),
         ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON it may stand here or in the body.", example = 7),
-        ("language" = Option<String>, Query, description = "The language in which the recipient is asked: `en`, `de` or `it`. With JSON it may stand here or in the body.", example = "de"),
+        ("language" = Option<String>, Query, description = "The language in which the recipient is asked, such as `de`. With JSON it may stand here or in the body.", example = "de"),
         ("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours, and one mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
     ),
     request_body(content((NewMail = "application/json"), (String = "message/rfc822", example = "From: anna@example.org\r\nTo: ben@example.net\r\nSubject: Notice\r\n\r\nJune.\r\n"))),
@@ -55,31 +53,33 @@ pub(super) async fn hand_in(
     let max_bytes = api.settings.max_bytes;
     let media_type = body::media_type(&headers);
     let (is_json, limit) = match media_type.as_str() {
-        // Base64 takes four bytes for three, and a line end now and then.
-        body::JSON => (true, max_bytes.saturating_mul(7) / 5),
+        body::JSON => (true, json_limit(max_bytes)),
         WHOLE_MAIL => (false, max_bytes),
         _ => return Err(body::unsupported(&headers, &format!("{} or {WHOLE_MAIL}", body::JSON))),
     };
     let wishes: Wishes = parameters(&uri)?;
     let received = body::receive(&headers, &uri, content, limit).await?;
-    let idempotency_key = headers.get(HEADER).and_then(|key| key.to_str().ok());
-    let idempotency_key = idempotency_key.map(|name| format!("{} {name}", key.owner));
     let work = async |attempt| {
         // Fields and files are in memory while the mail is written.
         let room = api.composing.acquire().await.map_err(Problem::internal)?;
-        let (owner, most_days) = (key.owner.clone(), most_days(&api.gateway.clusters));
-        let read = move || {
-            let original = read(received.spool, is_json, wishes, &owner, &attempt)?;
-            expect_days(original.lifetime, most_days)?;
-            Ok::<_, Problem>(original)
-        };
+        let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
+        let read = move || read(received.spool, is_json, wishes, &owner, &texts, &attempt);
         let mut original = tokio::task::spawn_blocking(read).await.map_err(Problem::internal)??;
         drop(room);
-        (original.key, original.max_bytes) = (idempotency_key, Some(max_bytes));
+        (original.key, original.max_bytes) = (idempotency_key(&key, &headers), Some(max_bytes));
         let mail = Box::pin(certify(&api.gateway, original)).await.map_err(refused)?;
         Answer::new(StatusCode::CREATED, Some(format!("/v1/mails/{}", mail.id)), &MailObject::new(&mail))
     };
     once(&api.gateway, &key.owner, &headers, &received.digest, work).await
+}
+
+/// The longest JSON for a mail of this size. Base64 takes four bytes for three, and a line end now and then.
+pub(super) const fn json_limit(max_bytes: u64) -> u64 {
+    max_bytes.saturating_mul(7) / 5
+}
+
+pub(super) fn idempotency_key(key: &Key, headers: &HeaderMap) -> Option<String> {
+    Some(format!("{} {}", key.owner, headers.get(HEADER)?.to_str().ok()?))
 }
 
 fn read(
@@ -87,46 +87,49 @@ fn read(
     is_json: bool,
     wishes: Wishes,
     owner: &Owner,
+    texts: &Catalog,
     attempt: &Attempt,
 ) -> Result<Original, Problem> {
-    let (composed, days, language) = if is_json {
-        let new: NewMail = body::parse(spool)?;
-        let days = either("days", new.days, wishes.days)?;
-        let language = either("language", new.language.clone(), wishes.language)?;
-        let composed = new.compose(attempt)?;
-        if wishes
-            .to
-            .as_deref()
-            .map(recipient)
-            .transpose()?
-            .is_some_and(|to| !is_same(&to, &composed.recipient))
-        {
-            return Err(conflict("to"));
-        }
-        (composed, days, language)
-    } else {
-        let missing = "Say who receives: `POST /v1/mails?to=ben@example.net`. The mail's own header may name others, too.";
-        let to = wishes.to.ok_or_else(|| Problem::field("to", missing))?;
-        let recipient = recipient(&to)?;
-        let (sender, mail) = whole_mail::read(spool, attempt)?;
-        (Composed { sender, recipient, mail }, wishes.days, wishes.language)
-    };
-    let language = language.map(|code| {
-        let known = Language::from_code(&code);
-        known.ok_or_else(|| Problem::field("language", format!("{code:?} is none of en, de and it.")))
-    });
-    let lifetime = days.map(|days| Span::from_seconds(u64::from(days) * DAY));
-    let Composed { sender, recipient, mail } = composed;
-    let sender = own_sender(owner, sender)?;
-    Ok(Original {
-        sender,
-        recipient,
-        mail,
-        language: language.transpose()?,
-        lifetime,
-        key: None,
-        max_bytes: None,
-    })
+    let to = wishes.to.as_deref().map(recipient).transpose()?;
+    if is_json {
+        let mut new: NewMail = body::parse(spool)?;
+        new.days = either("days", new.days, wishes.days)?;
+        new.language = either("language", new.language.take(), wishes.language)?;
+        let original = from_fields(new, owner, texts, attempt)?;
+        return if to.is_some_and(|to| !is_same(&to, &original.recipient)) {
+            Err(conflict("to"))
+        } else {
+            Ok(original)
+        };
+    }
+    let missing =
+        "Say who receives: `POST /v1/mails?to=ben@example.net`. The mail's own header may name others, too.";
+    let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
+    let (sender, mail) = whole_mail::read(spool, attempt)?;
+    let language = language(texts, wishes.language)?;
+    let mut original = Original { language, ..Original::new(own_sender(owner, sender)?, recipient, mail) };
+    original.requested.days = wishes.days;
+    Ok(original)
+}
+
+pub(super) fn from_fields(
+    mut new: NewMail,
+    owner: &Owner,
+    texts: &Catalog,
+    attempt: &Attempt,
+) -> Result<Original, Problem> {
+    let (requested, language) = (new.requested()?, language(texts, new.language.take())?);
+    let Composed { sender, recipient, mail } = new.compose(attempt)?;
+    Ok(Original { language, requested, ..Original::new(own_sender(owner, sender)?, recipient, mail) })
+}
+
+fn language(texts: &Catalog, code: Option<String>) -> Result<Option<String>, Problem> {
+    let Some(code) = code else { return Ok(None) };
+    let known = || texts.iter().map(|texts| texts.code()).collect::<Vec<_>>().join(", ");
+    let found = texts
+        .find(&code)
+        .ok_or_else(|| Problem::field("language", format!("{code:?} is none of {}.", known())))?;
+    Ok(Some(found.code().to_owned()))
 }
 
 fn recipient(typed: &str) -> Result<Address, Problem> {
@@ -145,20 +148,6 @@ fn conflict(field: &str) -> Problem {
     Problem::field(field, "The query and the body give different values: give it once.")
 }
 
-/// How long any cluster lets a recipient accept.
-fn most_days(clusters: &Clusters) -> u64 {
-    let longest = clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime);
-    longest.min().map_or(0, |longest| longest.millis() / 1000 / DAY)
-}
-
-fn expect_days(lifetime: Option<Span>, most: u64) -> Result<(), Problem> {
-    let days = lifetime.map(|lifetime| lifetime.millis() / 1000 / DAY);
-    if days.is_none_or(|days| (1..=most).contains(&days)) {
-        return Ok(());
-    }
-    Err(Problem::field("days", format!("The recipient can have 1 to {most} days to accept.")))
-}
-
 fn own_sender(owner: &Owner, sender: Address) -> Result<Address, Problem> {
     let detail =
         format!("This key is for mails from {owner}, and this one is from {sender}. Take that sender's key.");
@@ -169,7 +158,13 @@ fn own_sender(owner: &Owner, sender: Address) -> Result<Address, Problem> {
 }
 
 /// Why a mail was not certified, in the words that Postfix gets.
-fn refused(refusal: Refusal) -> Problem {
+pub(super) fn refused(refusal: Refusal) -> Problem {
+    if let Refusal::Option { name, problem } = &refusal {
+        return Problem::field(name.field, format!("{}: {problem}.", name.field));
+    }
+    if let Refusal::Later(error) = &refusal {
+        tracing::error!("a mail can't be certified now: {error:#}");
+    }
     if refusal.is_temporary() {
         return Problem::new(Code::Unavailable, format!("{refusal}.")).retry_after(30);
     }

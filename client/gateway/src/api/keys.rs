@@ -33,7 +33,16 @@ pub async fn add(
     owner: &str,
     name: &str,
 ) -> anyhow::Result<(Key, String)> {
-    let owner = read_owner(owner, config)?;
+    let owner = read_owner(owner)?;
+    let own_domain = match &owner {
+        Owner::Address(address) => domain(address),
+        Owner::Domain(name) => name,
+    };
+    ensure!(
+        config.customers.iter().any(|customer| customer.eq_ignore_ascii_case(own_domain)),
+        "{own_domain} is none of the domains whose people send through this gateway; they stand in the configuration as \
+         `customers`"
+    );
     let name = name.trim().to_owned();
     if name.is_empty() || name.len() > LONGEST_NAME || name.chars().any(char::is_control) {
         bail!("a key's name has 1 to {LONGEST_NAME} characters on one line: say what the key is for");
@@ -62,16 +71,14 @@ pub(super) async fn find(database: &Database, secret: &str) -> store::Result<Opt
 }
 
 /// The owner that somebody typed: `anna@example.org`, `example.org`.
-fn read_owner(typed: &str, config: &Config) -> anyhow::Result<Owner> {
+///
+/// # Errors
+///
+/// When it is neither an address nor a domain.
+pub fn read_owner(typed: &str) -> anyhow::Result<Owner> {
     let typed = typed.trim();
     let as_address = if typed.contains('@') { typed.to_owned() } else { format!("somebody@{typed}") };
     let address = fairpost::address::read(&as_address)?;
-    ensure!(
-        config.is_customer(&address),
-        "{} is none of the domains whose people send through this gateway; they stand in the configuration as \
-         `customers`",
-        domain(&address)
-    );
     Ok(if typed.contains('@') { Owner::Address(address) } else { Owner::Domain(domain(&address).to_owned()) })
 }
 

@@ -1,28 +1,22 @@
-//! Mails as programs see them: asking for them, withdrawing them, and fetching what proves them.
+//! Mails as programs see them: listing them, reminding their recipients, and withdrawing them.
 
-use std::io::Read as _;
-
-use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use bytes::Bytes;
-use fairpost::spool::Spool;
-
-use futures::stream;
+use fairpost::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::paging::Page;
 use super::problem::{Code, Problem};
 use super::{Shared, parameters};
-use crate::model::{Key, Mail, MailObject, Stage, Task};
+use crate::model::{Key, MAX_REMINDERS, Mail, MailObject, Stage, Step, Task, parse_time};
+use crate::store::listing::MailFilter;
+use crate::store::millis;
 
-/// The most mails in one answer.
-const MOST: u32 = 100;
-/// How many there are if nothing is said.
-const USUAL: u32 = 20;
+/// A reminder can be asked for this long after the last one, and until the mail has had so many.
+const REMINDER_PAUSE: Span = Span::from_seconds(3600);
+const MAX_ALL_REMINDERS: usize = 10;
 
 /// A list of mails.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -38,6 +32,10 @@ pub(super) struct MailList {
 #[serde(deny_unknown_fields)]
 struct Choice {
     stage: Option<String>,
+    to: Option<String>,
+    reference: Option<String>,
+    created_from: Option<String>,
+    created_before: Option<String>,
     limit: Option<u32>,
     cursor: Option<String>,
 }
@@ -48,6 +46,10 @@ struct Choice {
 #[utoipa::path(get, path = "/v1/mails", operation_id = "list_mails", tag = "Mails",
     params(
         ("stage" = Option<String>, Query, description = "Only mails that stand there.", example = "accepted"),
+        ("to" = Option<String>, Query, description = "Only mails to this address, in any letter case.", example = "ben@example.net"),
+        ("reference" = Option<String>, Query, description = "Only mails with exactly this reference.", example = "claim-1027"),
+        ("created_from" = Option<String>, Query, description = "Only mails submitted from this day (UTC) or time on.", example = "2026-03-01"),
+        ("created_before" = Option<String>, Query, description = "Only mails submitted before this day (UTC) or time.", example = "2026-04-01T00:00:00Z"),
         ("limit" = Option<u32>, Query, description = "How many at most: 1 to 100, else 20.", minimum = 1, maximum = 100, example = 50),
         ("cursor" = Option<String>, Query, description = "`next` of the answer before.", example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"),
     ),
@@ -63,20 +65,22 @@ pub(super) async fn list(
         Stage::from_name(&name)
             .ok_or_else(|| Problem::field("stage", format!("{name:?} is none of {names}.")))
     });
-    let limit = choice.limit.unwrap_or(USUAL);
-    if !(1..=MOST).contains(&limit) {
-        return Err(Problem::field("limit", format!("{limit} is not from 1 to {MOST}.")));
-    }
-    let cursor = choice.cursor.map(|cursor| {
-        let read =
-            cursor.split_once('-').and_then(|(time, id)| Some((time.parse::<i64>().ok()?, id.to_owned())));
-        read.ok_or_else(|| Problem::field("cursor", "This is no cursor: give `next` of the answer before."))
-    });
-    let before = cursor.transpose()?.unwrap_or((i64::MAX, String::new()));
-    let mut mails = api.gateway.store.mails_of(&key.owner, stage.transpose()?, before, limit + 1).await?;
-    let is_more = mails.len() > limit as usize;
-    mails.truncate(limit as usize);
-    let next = mails.last().filter(|_| is_more).map(|last| format!("{}-{}", last.created.millis(), last.id));
+    let time = |field, text: Option<String>| {
+        text.map(|text| parse_time(&text).map_err(|problem| Problem::field(field, problem + ".")))
+    };
+    let recipient = choice
+        .to
+        .map(|to| fairpost::address::read(&to).map_err(|error| Problem::field("to", format!("{error}."))));
+    let filter = MailFilter {
+        stage: stage.transpose()?,
+        recipient: recipient.transpose()?,
+        reference: choice.reference,
+        created_from: time("created_from", choice.created_from).transpose()?,
+        created_before: time("created_before", choice.created_before).transpose()?,
+    };
+    let page = Page::read(choice.limit, choice.cursor)?;
+    let mut mails = api.gateway.store.mails_of(&key.owner, &filter, page.after.clone(), page.rows()).await?;
+    let next = page.cut(&mut mails, |mail| (millis(mail.created), mail.id.clone()));
     Ok(Json(MailList { mails: mails.iter().map(MailObject::new).collect(), next }))
 }
 
@@ -93,7 +97,7 @@ pub(super) async fn show(
 }
 
 /// The mail of this id, if it is the owner's. Others are not told that there is one.
-async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Problem> {
+pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Problem> {
     let mail = api.gateway.store.mail(id).await?.filter(|mail| key.owner.owns(&mail.sender));
     let detail =
         format!("There is no mail with the id {id:?}. `GET /v1/mails` lists those that this key may see.");
@@ -131,93 +135,42 @@ pub(super) async fn withdraw(
     Ok((status, Json(MailObject::new(&mail))))
 }
 
-/// Fetch the certificate
+/// Remind the recipient
 ///
-/// A PDF (PDF/A-3) that says on one page what was proved, with the proof and the sealed mail inside. `fairpost verify` judges it offline.
-#[utoipa::path(get, path = "/v1/mails/{id}/certificate", operation_id = "get_certificate", tag = "Evidence",
+/// At most once an hour, and until the mail has had ten reminders. Nothing is sent if the cluster has a verdict by then.
+#[utoipa::path(post, path = "/v1/mails/{id}/remind", operation_id = "remind_recipient", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The certificate.", body = [u8], content_type = "application/pdf")))]
-pub(super) async fn certificate(
+    responses((status = 202, description = "The reminder is on its way.", body = MailObject)))]
+pub(super) async fn remind(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
     Path(id): Path<String>,
-) -> Result<Response, Problem> {
-    let mail = own(&api, &key, &id).await?;
-    file(&api, &mail, mail.certificate_file(), "application/pdf", "pdf").await
-}
-
-/// Fetch the proof
-///
-/// The cluster's proof of what became of the mail, for programs: `fairpost verify` judges it.
-#[utoipa::path(get, path = "/v1/mails/{id}/proof", operation_id = "get_proof", tag = "Evidence",
-    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The proof.", body = [u8], content_type = "application/cbor")))]
-pub(super) async fn proof(
-    State(api): State<Shared>,
-    Extension(key): Extension<Key>,
-    Path(id): Path<String>,
-) -> Result<Response, Problem> {
-    let mail = own(&api, &key, &id).await?;
-    file(&api, &mail, mail.proof_file(), "application/cbor", "proof").await
-}
-
-/// Fetch the sealed mail
-///
-/// What the recipient got, still locked. A proof is judged together with it.
-#[utoipa::path(get, path = "/v1/mails/{id}/sealed", operation_id = "get_sealed_mail", tag = "Evidence",
-    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The sealed mail.", body = [u8], content_type = "application/vnd.fairpost.sealed+cose")))]
-pub(super) async fn sealed(
-    State(api): State<Shared>,
-    Extension(key): Extension<Key>,
-    Path(id): Path<String>,
-) -> Result<Response, Problem> {
-    let mail = own(&api, &key, &id).await?;
-    file(&api, &mail, mail.sealed_file(), fairpost::mail::MEDIA_TYPE, "fairpost").await
-}
-
-async fn file(
-    api: &Shared,
-    mail: &Mail,
-    name: String,
-    media_type: &'static str,
-    extension: &str,
-) -> Result<Response, Problem> {
-    let Some(spool) = api.gateway.store.files().get(&name).await.map_err(Problem::internal)? else {
-        return Err(if mail.stage.is_end() {
-            let detail = format!(
-                "The mail is {}, and this file is not kept any more, or comes within a minute.",
-                mail.stage.name()
-            );
-            Problem::new(Code::NotReady, detail).retry_after(60)
-        } else {
-            let detail = format!(
-                "The mail is {}. The file comes with its end: wait for the webhook.",
-                mail.stage.name()
-            );
-            Problem::new(Code::NotReady, detail).retry_after(60)
-        });
-    };
-    let size = spool.size().map_err(Problem::internal)?;
-    let disposition = format!("attachment; filename=\"{}.{extension}\"", mail.id);
-    let headers = [
-        (CONTENT_TYPE, media_type.to_owned()),
-        (CONTENT_LENGTH, size.to_string()),
-        (CONTENT_DISPOSITION, disposition),
-    ];
-    Ok((headers, Body::from_stream(chunks(spool))).into_response())
-}
-
-/// The file piece by piece, so that memory does not grow with it.
-fn chunks(spool: Spool) -> impl futures::Stream<Item = std::io::Result<Bytes>> {
-    const SIZE: u64 = 64 * 1024;
-    stream::try_unfold(spool, |mut spool| async move {
-        let read = move || {
-            let mut chunk = Vec::new();
-            (&mut spool).take(SIZE).read_to_end(&mut chunk)?;
-            std::io::Result::Ok((chunk, spool))
-        };
-        let (chunk, spool) = tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other)??;
-        Ok((!chunk.is_empty()).then(|| (Bytes::from(chunk), spool)))
-    })
+) -> Result<(StatusCode, Json<MailObject>), Problem> {
+    let (mail, store, now) = (own(&api, &key, &id).await?, &api.gateway.store, fairpost::now());
+    if mail.stage.is_end() || mail.expires <= now {
+        return Err(Problem::new(
+            Code::AlreadyDecided,
+            "The mail can't be accepted any more, so nobody is reminded of it.",
+        ));
+    }
+    let mut sent = store.timeline(&mail.exchange).await?;
+    sent.retain(|entry| entry.step == Step::Reminded);
+    if sent.len() >= MAX_ALL_REMINDERS {
+        return Err(Problem::new(
+            Code::TooManyRequests,
+            format!("The mail has had {MAX_ALL_REMINDERS} reminders, and gets no more."),
+        ));
+    }
+    if let Some(next) = sent.last().map(|last| last.at.plus(REMINDER_PAUSE)).filter(|next| now < *next) {
+        let problem = Problem::new(
+            Code::TooManyRequests,
+            format!("The recipient was just reminded. The next time is {next}."),
+        );
+        return Err(problem.retry_after(now.distance(next).millis().div_ceil(1000)));
+    }
+    // Requests before it is sent have the same number, and so are one reminder.
+    store
+        .add_task_at(Task::Remind { mail: mail.id.clone(), number: MAX_REMINDERS + sent.len() }, now)
+        .await?;
+    Ok((StatusCode::ACCEPTED, Json(MailObject::new(&mail))))
 }

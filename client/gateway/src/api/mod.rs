@@ -4,9 +4,9 @@
 //!
 //! | part | its job |
 //! |---|---|
-//! | `hand_in` | takes mails, as fields or whole |
-//! | `mails` | lists and withdraws them, gives certificates |
-//! | `webhooks` | manages the endpoints that hear what becomes of mails |
+//! | `hand_in`, `batch` | takes mails, as fields or whole, for one recipient or several |
+//! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; gives certificates and proofs; counts |
+//! | `webhooks`, `events` | manages the endpoints that hear what becomes of mails; lists and resends that |
 //! | [`keys`] | says whose mails a program may send and see |
 //! | `repeats` | does a request once that comes twice |
 //! | `description` | `/v1/openapi.json` |
@@ -18,16 +18,22 @@
 //! - A mail comes in by [`certify`](crate::certify::certify) as one from a mail program does, and once that is answered it is stored.
 //! - A key sees its owner's mails. Of others it does not learn that they are there (`others_mails_are_not_found`).
 
+mod batch;
 mod body;
 mod compose;
 mod description;
+mod events;
+mod evidence;
 mod hand_in;
 mod input;
 pub mod keys;
 mod limits;
 mod mails;
+mod options;
+mod paging;
 mod problem;
 mod repeats;
+mod usage;
 mod webhooks;
 mod whole_mail;
 
@@ -38,14 +44,15 @@ use anyhow::Context as _;
 use axum::Router;
 use axum::extract::{Query, Request, State};
 use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderMap, HeaderValue, Method, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::middleware::{self, Next};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, delete, get, post};
 use serde::de::DeserializeOwned;
 
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tracing::Instrument as _;
 
 use crate::Gateway;
 use crate::config::Api as Settings;
@@ -176,9 +183,34 @@ fn routes() -> Vec<Route> {
             post(mails::withdraw),
             &[NotFound, AlreadyDecided],
         ),
-        Route::new(Method::GET, "/v1/mails/{id}/certificate", get(mails::certificate), FILE),
-        Route::new(Method::GET, "/v1/mails/{id}/proof", get(mails::proof), FILE),
-        Route::new(Method::GET, "/v1/mails/{id}/sealed", get(mails::sealed), FILE),
+        Route::new(Method::GET, "/v1/mails/{id}/certificate", get(evidence::certificate), FILE),
+        Route::new(Method::GET, "/v1/mails/{id}/proof", get(evidence::proof), FILE),
+        Route::new(Method::GET, "/v1/mails/{id}/sealed", get(evidence::sealed), FILE),
+        Route::new(Method::GET, "/v1/mails/{id}/posting", get(evidence::posting), FILE),
+        Route::new(
+            Method::GET,
+            "/v1/mails/{id}/posting-certificate",
+            get(evidence::posting_certificate),
+            FILE,
+        ),
+        Route::new(Method::GET, "/v1/mails/{id}/opening", get(evidence::opening), &[NotFound]),
+        Route::new(Method::POST, "/v1/mails/{id}/remind", post(mails::remind), &[NotFound, AlreadyDecided]),
+        Route::new(Method::POST, "/v1/batches", post(batch::send), MAIL).with_body(),
+        Route::new(Method::GET, "/v1/usage", get(usage::show), &[InvalidField]).with_query(),
+        Route::new(Method::GET, "/v1/events", get(events::list), &[InvalidField]).with_query(),
+        Route::new(
+            Method::POST,
+            "/v1/webhooks/{id}/events/{event}/resend",
+            post(events::resend),
+            &[NotFound, InvalidField],
+        ),
+        Route::new(Method::POST, "/v1/webhooks/{id}/test", post(webhooks::test), &[NotFound]),
+        Route::new(
+            Method::POST,
+            "/v1/webhooks/{id}/roll-secret",
+            post(webhooks::roll_secret),
+            &[NotFound, RequestUnderWay, IdempotencyKeyReused],
+        ),
         Route::new(Method::POST, "/v1/webhooks", post(webhooks::add), WEBHOOK).with_body(),
         Route::new(Method::GET, "/v1/webhooks", get(webhooks::list), &[]),
         Route::new(Method::GET, "/v1/webhooks/{id}", get(webhooks::show), &[NotFound]),
@@ -211,12 +243,19 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// What was begun is finished, though whoever asked has gone: else the next request with the same idempotency key would have to wait.
-async fn finish(request: Request, next: Next) -> Result<Response, Problem> {
-    let mut response = tokio::spawn(next.run(request)).await.map_err(Problem::internal)?;
+/// Each answer has a request id, which stands in all that the request logs.
+async fn finish(request: Request, next: Next) -> Response {
+    let id = format!("req_{}", crate::model::random_id());
+    let span = tracing::info_span!("request", id);
+    let answer = tokio::spawn(next.run(request).instrument(span.clone())).await;
+    let mut response =
+        span.in_scope(|| answer.unwrap_or_else(|error| Problem::internal(error).into_response()));
+    span.in_scope(|| tracing::debug!(status = response.status().as_u16(), "answered"));
     let headers = response.headers_mut();
+    headers.extend(HeaderValue::try_from(id).ok().map(|id| (HeaderName::from_static("request-id"), id)));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    Ok(response)
+    response
 }
 
 async fn unknown_path(uri: Uri) -> Problem {
@@ -234,7 +273,10 @@ fn parameters<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     let Query(parameters) = Query::try_from_uri(uri).map_err(|error| {
         let detail =
             format!("{}. /v1/openapi.json lists what stands behind the ?, with examples.", error.body_text());
-        Problem::new(Code::InvalidRequest, detail)
+        // The text is "Failed to deserialize query string: FIELD: PROBLEM".
+        let field =
+            error.body_text().split(": ").nth(1).filter(|field| !field.contains(' ')).map(str::to_owned);
+        Problem { field, ..Problem::new(Code::InvalidRequest, detail) }
     })?;
     Ok(parameters)
 }

@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use axum::{Extension, Json};
-use fairpost::Timestamp;
+use fairpost::{Span, Timestamp};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,8 @@ use crate::webhooks::signature;
 
 /// The most endpoints of one owner.
 const MOST: i64 = 16;
+/// How long events are signed with the old secret too.
+const SECRET_OVERLAP: Span = Span::from_seconds(86_400);
 
 /// An endpoint to be called.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -58,7 +60,7 @@ pub(super) struct Webhook {
     /// When it was switched off, since it took nothing for three days or answered 410; null if it is on.
     #[schema(required, format = DateTime, example = "2026-03-07T10:00:00Z")]
     disabled: Option<String>,
-    /// The secret with which events are signed. It is shown once, when the endpoint is made.
+    /// The secret with which events are signed. It is shown once, when the endpoint is made or its secret is rolled.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD")]
     secret: Option<String>,
@@ -120,6 +122,7 @@ pub(super) async fn add(
             url: new.url,
             events: new.events,
             secret: api.gateway.vault.encrypt(secret.as_bytes()).map_err(Problem::internal)?,
+            old_secret: None,
             created: fairpost::now(),
             failing: None,
             failure: String::new(),
@@ -158,14 +161,68 @@ pub(super) async fn show(
     Extension(key): Extension<Key>,
     Path(id): Path<String>,
 ) -> Result<Json<Webhook>, Problem> {
+    Ok(Json(Webhook::new(&own(&api, &key, &id).await?, None)))
+}
+
+pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Endpoint, Problem> {
     let endpoints = api.gateway.webhooks.endpoints.list(&key.owner).await?;
-    let found = endpoints.iter().find(|endpoint| endpoint.id == id).ok_or_else(|| unknown(&id))?;
-    Ok(Json(Webhook::new(found, None)))
+    endpoints.into_iter().find(|endpoint| endpoint.id == id).ok_or_else(|| unknown(id))
+}
+
+/// What came of a test.
+#[derive(Serialize, ToSchema)]
+pub(super) struct WebhookTest {
+    /// Whether the endpoint answered with 2xx.
+    #[schema(example = false)]
+    delivered: bool,
+    /// Why not; null if it did.
+    #[schema(required, example = "The answer was 500 Internal Server Error.")]
+    failure: Option<String>,
+}
+
+/// Test an endpoint
+///
+/// Sends it one signed event of the type `webhook.test`, with an empty `data`, and waits for its answer. There is no retry, and a failure does not count against it.
+#[utoipa::path(post, path = "/v1/webhooks/{id}/test", operation_id = "test_webhook", tag = "Webhooks",
+    params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
+    responses((status = 200, description = "What the endpoint answered.", body = WebhookTest)))]
+pub(super) async fn test(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Json<WebhookTest>, Problem> {
+    let failure = api.gateway.webhooks.test(&own(&api, &key, &id).await?).await.map_err(Problem::internal)?;
+    Ok(Json(WebhookTest { delivered: failure.is_none(), failure }))
+}
+
+/// Roll an endpoint's secret
+///
+/// For 24 hours events have two signatures, by the new secret and by the one before. Roll twice to end a leaked one at once.
+#[utoipa::path(post, path = "/v1/webhooks/{id}/roll-secret", operation_id = "roll_webhook_secret", tag = "Webhooks",
+    params(
+        ("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a"),
+        ("Idempotency-Key" = Option<String>, Header, description = "The same key gives the same secret again for 24 hours.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d14"),
+    ),
+    responses((status = 200, description = "The endpoint with its new secret.", body = Webhook)))]
+pub(super) async fn roll_secret(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let (gateway, endpoint) = (&api.gateway, own(&api, &key, &id).await?);
+    let work = async |_| {
+        let secret = signature::new_secret();
+        let encrypted = gateway.vault.encrypt(secret.as_bytes()).map_err(Problem::internal)?;
+        gateway.webhooks.endpoints.roll_secret(&id, &encrypted, fairpost::now().plus(SECRET_OVERLAP)).await?;
+        Answer::new(StatusCode::OK, None, &Webhook::new(&endpoint, Some(secret.to_string())))
+    };
+    once(gateway, &key.owner, &headers, &format!("roll {id}"), work).await
 }
 
 /// Switch an endpoint on again
 ///
-/// What happened while it was off is in `GET /v1/mails`.
+/// What happened while it was off is in `GET /v1/events`.
 #[utoipa::path(post, path = "/v1/webhooks/{id}/enable", operation_id = "enable_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
     responses((status = 200, description = "It is called from now on.", body = Webhook)))]

@@ -24,7 +24,11 @@ async fn a_backup_under_load_is_consistent() {
             saved = Box::pin(save(&gateway.config, &directory)) => saved.unwrap(),
             () = load => unreachable!("the load has no end"),
         };
-        assert_eq!((saved.files, saved.missing_files.len()), (saved.mails, 0));
+        assert_eq!(
+            (saved.files, saved.missing_files.len()),
+            (2 * saved.mails, 0),
+            "each has its sealed part and its opening"
+        );
         assert!(files_with(&directory, "Termination").is_empty());
         assert!(!directory.join("gateway.db.partial-wal").exists());
 
@@ -34,8 +38,8 @@ async fn a_backup_under_load_is_consistent() {
         assert_eq!(restored.store.mail(&first.id).await.unwrap().as_ref(), Some(&first));
         let key = async |gateway: &Gateway| gateway.customers.identity(&first.sender).await.unwrap().key_id();
         assert_eq!(key(&restored).await, key(&gateway).await);
-        // A mail, its link, its file and its task were written together.
-        assert_eq!(restored.store.database().backlog(fairpost::now()).await.unwrap().all, saved.mails);
+        // A mail, its link, its files and its two tasks were written together.
+        assert_eq!(restored.store.database().backlog(fairpost::now()).await.unwrap().all, 2 * saved.mails);
         for mail in restored.store.database().newest_mails(None, 10_000).await.unwrap() {
             assert!(restored.store.delivery_by_exchange(&mail.exchange).await.unwrap().is_some());
             let file = stored_file(&restored, &mail.sealed_file()).await;

@@ -90,10 +90,21 @@ impl Header {
         self.fields.iter().filter(|(name, _)| is_trace(name)).map(|(_, field)| field.as_slice())
     }
 
-    /// A copy of the mail without its trace lines, ready to be read from its start.
+    /// The fields `Fairpost-…` and `X-Fairpost-…`, by their name without `X-`, with their decoded values.
+    pub(crate) fn options(&self) -> impl Iterator<Item = (&str, String)> {
+        self.fields.iter().filter_map(|(name, field)| {
+            let option = option_name(name).filter(|_| !name.eq_ignore_ascii_case(crate::smtp::MARK))?;
+            let value = field.splitn(2, |byte| *byte == b':').nth(1)?;
+            Some((option, crate::mime::subject(&[b"Subject:", value].concat())))
+        })
+    }
+
+    /// A copy of the mail without its trace lines and options, ready to be read from its start.
     pub(crate) fn without_trace(&self, mail: &mut Content) -> io::Result<Content> {
         let mut copy = Content::new();
-        for (_, field) in self.fields.iter().filter(|(name, _)| !is_trace(name)) {
+        for (_, field) in
+            self.fields.iter().filter(|(name, _)| !is_trace(name) && option_name(name).is_none())
+        {
             copy.write_all(field)?;
         }
         self.copy_body(mail, &mut copy)?;
@@ -142,6 +153,10 @@ pub(crate) fn one_line(text: &str) -> String {
     let words = text.split(|char: char| char.is_whitespace() || char.is_control());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     words.join(" ").chars().take(LONGEST).collect()
+}
+
+fn option_name(name: &str) -> Option<&str> {
+    Some(name.strip_prefix("x-").unwrap_or(name)).filter(|name| name.starts_with("fairpost-"))
 }
 
 fn is_trace(name: &str) -> bool {

@@ -8,25 +8,31 @@
 //! - The same mail handed in again is the same mail. What makes it the same is its sender, recipient and content, with the Message-ID in it.
 //!   A mail without one is known by how Postfix received it; one from a program, by the program's own key. So two equal mails that
 //!   somebody meant to send are two.
-//! - When a mail is given back, its sealed part, its link and its task are stored and synced. The original is gone.
+//! - When a mail is given back, its sealed part, its opening, its link and its tasks are stored and synced.
+//! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
+//! - The terms of a mail with a second factor name a one-time key, so no other certificate for the address can sign.
 
 pub(crate) mod header;
+mod options;
 mod original;
 mod refusal;
+#[cfg(test)]
+mod tests;
 
-use anyhow::Context as _;
-use fairpost::seal::{self, Options, Sealed};
-use fairpost::spool::Spool;
-use fairpost::{Address, Card, Identity, Protocol, Span, Trust};
 use std::io::{BufWriter, Seek as _, Write as _};
 use std::sync::Arc;
+
+use anyhow::Context as _;
+use fairpost::seal::{self, Options, Sealed, To};
+use fairpost::spool::Spool;
+use fairpost::{Address, Card, Identity, Protocol, Span, Trust};
+use fairpost_proto::ids::KeyId;
 use tokio::task::spawn_blocking;
 
 use crate::Gateway;
-use crate::config::Config;
 use crate::files::Content;
-use crate::i18n::Language;
-use crate::model::{Delivery, Mail, Stage, Task, random_id, sealed_file};
+use crate::model::{Delivery, Mail, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
+pub use options::{OptionName, Requested, Waiver};
 use original::Examined;
 pub use refusal::{Refusal, Status};
 
@@ -39,14 +45,29 @@ pub struct Original<M = Spool> {
     pub recipient: Address,
     /// The mail, as a mail program sends it.
     pub mail: M,
-    /// The sender's language; none: what the mail says, else that of the configuration.
-    pub language: Option<Language>,
-    /// How long the recipient has to accept; none: as [`Options::default`] has it.
-    pub lifetime: Option<Span>,
+    /// The code of the sender's language; none: what the mail says, else that of the configuration.
+    pub language: Option<String>,
+    /// The options that were given beside the mail.
+    pub requested: Requested,
     /// What a program calls this mail, to hand it in again without sending it twice. Unique to its customer.
     pub key: Option<String>,
     /// The largest size in bytes; none: `submission.max_bytes`.
     pub max_bytes: Option<u64>,
+}
+
+impl<M> Original<M> {
+    /// A mail of which nothing else is said.
+    pub fn new(sender: Address, recipient: Address, mail: M) -> Self {
+        Self {
+            sender,
+            recipient,
+            mail,
+            language: None,
+            requested: Requested::default(),
+            key: None,
+            max_bytes: None,
+        }
+    }
 }
 
 /// Seals an original, and sees to it that it is sent.
@@ -55,31 +76,76 @@ pub struct Original<M = Spool> {
 ///
 /// A [`Refusal`], with words for its sender. After one that [is temporary](Refusal::is_temporary) the same may be handed in again.
 pub async fn certify(gateway: &Gateway, original: Original<impl Into<Content>>) -> Result<Mail, Refusal> {
-    let Original { sender, recipient, mail, language, lifetime, key, max_bytes } = original;
-    let original = Original { sender, recipient, mail: mail.into(), language, lifetime, key, max_bytes };
-    let lifetime = lifetime.unwrap_or(Options::default().lifetime);
-    let config = gateway.config.clone();
-    let examined = spawn_blocking(move || original::examine(&config, original)).await;
-    let examined = examined.map_err(|error| Refusal::Later(error.into()))??;
-    let fingerprint = examined.fingerprint.clone();
-    if let Some(known) = gateway.store.mail_by_fingerprint(&fingerprint).await.context("the store")? {
+    let mut examined = examine(gateway, original).await?;
+    let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
+    if let Some(known) = store.mail_by_fingerprint(&fingerprint).await.context("the store")? {
         return Ok(known);
     }
-    let (mail, identity) = Box::pin(seal(gateway, examined, lifetime)).await?;
-    let (delivery, deliver) = (delivery(&mail, identity), Task::Deliver { mail: mail.id.clone() });
-    let delivery = Some(&delivery).filter(|_| opens_here(&gateway.config, &mail));
-    if gateway.store.add_mail_for(&mail, delivery, &[deliver]).await.context("the store")? {
+    let plan = Box::pin(plan(gateway, &mut examined)).await?;
+    let (mail, identity) = Box::pin(seal(gateway, examined, plan)).await?;
+    let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
+    tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
+    // Under CMP2 the recipient's own provider has his keys, or he himself.
+    let opens_here = mail.protocol == Protocol::Cmp1 || gateway.config.is_customer(&mail.recipient);
+    let delivery = opens_here.then(|| delivery(&mail, identity));
+    if store.add_mail_for(&mail, delivery.as_ref(), &tasks).await.context("the store")? {
         return Ok(mail);
     }
     // The same mail came by another connection meanwhile.
-    gateway.store.files().remove(&mail.sealed_file()).await?;
-    let known = gateway.store.mail_by_fingerprint(&fingerprint).await.context("the store")?;
+    store.files().remove(&mail.sealed_file()).await?;
+    store.files().remove(&mail.opening_file()).await?;
+    let known = store.mail_by_fingerprint(&fingerprint).await.context("the store")?;
     Ok(known.context("a mail that was there is gone")?)
 }
 
-/// Whether the recipient has a page here. Under CMP2 his own provider has his keys, or he himself.
-fn opens_here(config: &Config, mail: &Mail) -> bool {
-    mail.protocol == Protocol::Cmp1 || config.is_customer(&mail.recipient)
+/// Whether [`certify`] would refuse this original. Nothing is stored.
+pub(crate) async fn check(gateway: &Gateway, original: Original) -> Result<(), Refusal> {
+    let mut examined = examine(gateway, original).await?;
+    Box::pin(plan(gateway, &mut examined)).await.map(drop)
+}
+
+async fn examine(gateway: &Gateway, original: Original<impl Into<Content>>) -> Result<Examined, Refusal> {
+    let Original { sender, recipient, mail, language, requested, key, max_bytes } = original;
+    let original = Original { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
+    let (config, texts) = (gateway.config.clone(), gateway.texts.clone());
+    let examined = spawn_blocking(move || original::examine(&config, &texts, original)).await;
+    examined.map_err(|error| Refusal::Later(error.into()))?
+}
+
+/// How a mail is to be sealed.
+struct Plan {
+    lifetime: Span,
+    options: MailOptions,
+    card: Option<Card>,
+}
+
+async fn plan(gateway: &Gateway, examined: &mut Examined) -> Result<Plan, Refusal> {
+    let (requested, recipient) = (std::mem::take(&mut examined.requested), &examined.recipient);
+    let resolved =
+        requested.resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)?;
+    let mut options = MailOptions {
+        sender_name: examined.sender_name.clone().unwrap_or_default(),
+        is_name_dropped: examined.sender_name.is_none(),
+        reply_to: examined.reply_to.as_ref().map(Address::to_string),
+        ..resolved.options
+    };
+    let needs_factor = options.factor.is_some() || resolved.missing_factor.is_some();
+    let card = match resolved.waive {
+        Some(Waiver::Card) if needs_factor => None,
+        _ => find_card(gateway, recipient).await.context("the recipient's card")?,
+    };
+    match (&card, resolved.waive, resolved.missing_factor) {
+        (Some(_), Some(Waiver::Factor), _) => options.factor = None,
+        (Some(_), ..) if needs_factor => {
+            return Err(options::WAIVE.refuse(format!(
+                "{recipient} has a key of his own, with which he would accept without the second factor. Set this to `card` \
+                 to require the factor on our pages, or to `factor` to seal the mail to his key"
+            )));
+        }
+        (None, _, Some(refusal)) => return Err(refusal),
+        _ => {}
+    }
+    Ok(Plan { lifetime: resolved.lifetime, options, card })
 }
 
 /// The recipient's card, if a cluster trusts it; none if the recipient has none.
@@ -94,46 +160,68 @@ pub(crate) async fn find_card(gateway: &Gateway, recipient: &Address) -> anyhow:
     Ok(Some(Card::parse(&identity.card(now)?)?).filter(is_trusted))
 }
 
-/// The card to seal to. An address of the provider's that has no identity yet may be a typo, so it gets one for this
-/// mail alone, which is returned encrypted. It becomes the customer's when she answers the mail.
-async fn recipient_keys(
-    gateway: &Gateway,
-    recipient: &Address,
-    trust: &Trust,
-) -> anyhow::Result<Option<(Card, Option<Vec<u8>>)>> {
-    let now = fairpost::now();
-    let keys = match find_card(gateway, recipient).await? {
-        None if gateway.config.is_customer(recipient) => {
-            let identity = gateway.customers.generate(recipient, now).await?;
-            let encrypted = gateway.vault.encrypt(identity.to_secret_text()?.as_bytes())?;
-            Some((Card::parse(&identity.card(now)?)?, Some(encrypted)))
-        }
-        card => card.map(|card| (card, None)),
-    };
-    // Another cluster may trust a card that this one does not.
-    Ok(keys.filter(|(card, _)| card.check(trust, fairpost::now()).is_ok()))
+/// Who can sign the receipt.
+enum Signer {
+    Card(Box<Card>),
+    /// Whoever has a certificate for the address.
+    Address,
+    /// This gateway, after the second factor.
+    OneTimeKey(KeyId),
 }
 
-/// Seals the mail, and stores the sealed part. Also returns the recipient's identity, if it is for this mail alone.
-async fn seal(
+/// Also returns the recipient's identity, encrypted, if it was made for this mail.
+///
+/// An address of the provider's that has no identity yet may be a typo, so it gets one for this mail alone. That becomes
+/// the customer's when she answers the mail.
+async fn signer(
     gateway: &Gateway,
-    examined: Examined,
-    lifetime: Span,
-) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
-    let Examined { sender, recipient, draft, language, subject, message_id, fingerprint } = examined;
+    recipient: &Address,
+    plan: &Plan,
+    trust: &Trust,
+) -> anyhow::Result<(Signer, Option<Vec<u8>>)> {
+    let encrypted = |identity: &Identity| gateway.vault.encrypt(identity.to_secret_text()?.as_bytes());
+    if plan.options.factor.is_some() {
+        let identity = Identity::generate(recipient.clone());
+        return Ok((Signer::OneTimeKey(identity.key_id()), Some(encrypted(&identity)?)));
+    }
+    let now = fairpost::now();
+    let (card, identity) = match &plan.card {
+        None if gateway.config.is_customer(recipient) => {
+            let identity = gateway.customers.generate(recipient, now).await?;
+            (Some(Card::parse(&identity.card(now)?)?), Some(encrypted(&identity)?))
+        }
+        card => (card.clone(), None),
+    };
+    // Another cluster may trust a card that this one does not.
+    let card = card.filter(|card| card.check(trust, fairpost::now()).is_ok());
+    Ok(card.map_or((Signer::Address, None), |card| (Signer::Card(Box::new(card)), identity)))
+}
+
+/// Seals the mail, and stores its files. Also returns the recipient's identity, if it is for this mail alone.
+async fn seal(gateway: &Gateway, examined: Examined, plan: Plan) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
+    let Examined { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
     let cluster = gateway.clusters.choose()?;
     let identity = gateway.customers.identity(&sender).await.context("the sender's identity")?;
     // As it stands in the identity, which may have other capital letters.
     let sender = identity.address().clone();
-    let trust = cluster.trust().as_ref().clone();
-    let (card, own_identity) =
-        recipient_keys(gateway, &recipient, &trust).await.context("the recipient's card")?.unzip();
-    let lock = Lock { identity, card, recipient, trust, lifetime };
+    let trust = cluster.trust();
+    let (signer, own_identity) =
+        signer(gateway, &recipient, &plan, &trust).await.context("the recipient's keys")?;
+    let lock = Lock { identity, signer, recipient, trust, lifetime: plan.lifetime };
     let sealing = spawn_blocking(move || lock.seal(draft)).await.context("sealing")?;
-    let (sealed, part) = sealing.context("sealing")?;
+    let (sealed, part, opening) = sealing.context("sealing")?;
 
-    let exchange = sealed.exchange.to_string();
-    gateway.store.files().put(&sealed_file(&exchange), part).await.context("the sealed mail")?;
+    let (exchange, files) = (sealed.exchange.to_string(), gateway.store.files());
+    let needs_opening = !plan.options.is_silent || gateway.config.keeps_content(&sender);
+    let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
+    let store_opening =
+        async { if needs_opening { files.put(&opening_name, opening).await } else { Ok(()) } };
+    let (stored_part, stored_opening) = tokio::join!(files.put(&sealed_name, part), store_opening);
+    if let Err(error) = stored_part.and(stored_opening) {
+        // No row will name it, so no retention would ever remove it.
+        files.remove(&opening_name).await?;
+        return Err(error.into());
+    }
     let mail = Mail {
         id: random_id(),
         fingerprint,
@@ -142,7 +230,7 @@ async fn seal(
         recipient: sealed.terms.recipient.address.clone(),
         subject,
         message_id,
-        language: language.code().to_owned(),
+        language,
         cluster: cluster.name.clone(),
         exchange,
         protocol: sealed.terms.protocol,
@@ -151,8 +239,11 @@ async fn seal(
         stage: Stage::Sealed,
         decided: None,
         detail: String::new(),
+        posted: None,
+        is_archived: false,
+        options: plan.options,
     };
-    Ok((mail, own_identity.flatten()))
+    Ok((mail, own_identity))
 }
 
 /// The mail as its recipient sees it.
@@ -176,29 +267,29 @@ fn delivery(mail: &Mail, identity: Option<Vec<u8>>) -> Delivery {
 /// What it takes to seal a mail.
 struct Lock {
     identity: Arc<Identity>,
-    card: Option<Card>,
+    signer: Signer,
     recipient: Address,
-    trust: Trust,
+    trust: Arc<Trust>,
     lifetime: Span,
 }
 
 impl Lock {
-    /// The sealed part of a draft, ready to be read.
-    fn seal(self, mut draft: original::Draft) -> anyhow::Result<(Sealed, Content)> {
-        let Self { identity, card, recipient, trust, lifetime } = self;
-        let mut part = Content::new();
+    /// The sealed part of a draft and its opening, ready to be read.
+    fn seal(self, mut draft: original::Draft) -> anyhow::Result<(Sealed, Content, Content)> {
+        let Self { identity, signer, recipient, trust, lifetime } = self;
+        let (to, protocol) = match &signer {
+            Signer::Card(card) => (To::Card(card), Protocol::Cmp2),
+            Signer::Address => (To::Address(&recipient), Protocol::Cmp1),
+            Signer::OneTimeKey(key) => (To::Key(&recipient, *key), Protocol::Cmp1),
+        };
+        let (mut part, mut opening, options) =
+            (Content::new(), Content::new(), Options { protocol, lifetime, now: None });
         let mut out = BufWriter::new(&mut part);
-        let options = |protocol| Options { protocol, lifetime, now: None };
-        let sealed = match &card {
-            Some(card) => seal::seal(&identity, card, &trust, options(Protocol::Cmp2), &mut draft, &mut out),
-            None => {
-                let options = options(Protocol::Cmp1);
-                seal::seal_to_address(&identity, &recipient, &trust, options, &mut draft, &mut out)
-            }
-        }?;
+        let sealed =
+            seal::seal_with_opening(&identity, to, &trust, options, &mut draft, &mut out, &mut opening)?;
         out.flush()?;
         drop(out);
         part.rewind()?;
-        Ok((sealed, part))
+        Ok((sealed, part, opening))
     }
 }

@@ -8,11 +8,12 @@ use mail_parser::Message;
 use sha2::{Digest as _, Sha256};
 
 use super::header::{self, Header, one_line};
+use super::options::{Requested, display_name};
 use super::{Original, Refusal};
 use crate::config::Config;
 use crate::config::MAX_BYTES;
 use crate::files::Content;
-use crate::i18n::Language;
+use crate::i18n::Catalog;
 use crate::model::random_id;
 use crate::smtp::MARK;
 
@@ -24,7 +25,11 @@ pub(super) struct Examined {
     pub(super) sender: Address,
     pub(super) recipient: Address,
     pub(super) draft: Draft,
-    pub(super) language: Language,
+    pub(super) language: String,
+    pub(super) requested: Requested,
+    /// None if it imitates an address.
+    pub(super) sender_name: Option<String>,
+    pub(super) reply_to: Option<Address>,
     /// In one line.
     pub(super) subject: String,
     /// With its brackets; empty if there is none.
@@ -33,8 +38,12 @@ pub(super) struct Examined {
 }
 
 /// Examines an original. Reads all of it, twice.
-pub(super) fn examine(config: &Config, original: Original<Content>) -> Result<Examined, Refusal> {
-    let Original { sender, recipient, mut mail, language, key, max_bytes, .. } = original;
+pub(super) fn examine(
+    config: &Config,
+    texts: &Catalog,
+    original: Original<Content>,
+) -> Result<Examined, Refusal> {
+    let Original { sender, recipient, mut mail, language, key, max_bytes, requested } = original;
     if !config.is_customer(&sender) {
         return Err(Refusal::NoCustomer { sender });
     }
@@ -47,6 +56,7 @@ pub(super) fn examine(config: &Config, original: Original<Content>) -> Result<Ex
         return Err(Refusal::From { found: String::new(), login: sender });
     };
     check_from(&header, &parsed, &sender)?;
+    let requested = requested.with_header(&header)?;
     let has_subject = parsed.subject().is_some_and(|subject| !header::is_empty(subject));
     if !has_subject && header.is_blank(&mut mail)? {
         return Err(Refusal::Empty);
@@ -72,10 +82,14 @@ pub(super) fn examine(config: &Config, original: Original<Content>) -> Result<Ex
     };
     let fingerprint = fingerprint([sender.as_str(), recipient.as_str(), &distinct], &mut draft)?;
     let said = ["content-language", "accept-language", "x-accept-language"];
-    let said = said.into_iter().find_map(|name| Language::accepted(&header.last(name)));
-    let configured = || Language::from_code(&config.language).unwrap_or_default();
+    let said = said.into_iter().find_map(|name| texts.accepted(&header.last(name)));
+    let name = parsed.from().and_then(|from| from.first()?.name()).unwrap_or_default();
+    let reply_to = parsed.reply_to().and_then(|reply_to| address::read(reply_to.first()?.address()?).ok());
     Ok(Examined {
-        language: language.or(said).unwrap_or_else(configured),
+        language: language.unwrap_or_else(|| said.unwrap_or(texts.get(&config.language)).code().to_owned()),
+        requested,
+        sender_name: display_name(name, &sender),
+        reply_to,
         subject: one_line(&crate::mime::subject(&bytes)),
         sender,
         recipient,

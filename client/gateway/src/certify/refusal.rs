@@ -4,6 +4,7 @@ use std::io;
 
 use fairpost::{Address, address};
 
+use super::OptionName;
 use crate::customers::AuthorityRevoked;
 
 /// Why a mail is not certified. Nothing of it was kept.
@@ -56,6 +57,20 @@ pub enum Refusal {
     /// Its header can't be read.
     #[error("the header of this mail is too long or damaged: write the mail anew, and send that")]
     Header,
+    /// One of its options can't be used.
+    #[error("{}: {problem}", .name.header)]
+    Option {
+        /// Which.
+        name: OptionName,
+        /// What is wrong, and what to do.
+        problem: String,
+    },
+    /// It has a header field that looks like an option, and is none.
+    #[error("a header field of this mail begins with Fairpost-, and is none of {known}")]
+    UnknownOption {
+        /// The fields that there are.
+        known: String,
+    },
     /// It was sealed here, and has come back.
     #[error(
         "this mail was sealed here already, and has come back to be sealed again. For the provider: in Postfix's master.cf, the port \
@@ -87,7 +102,7 @@ impl Refusal {
             Self::Sender(_) => (553, "5.1.7"),
             Self::Recipient(_) => (553, "5.1.3"),
             Self::TooLarge { .. } => (552, "5.3.4"),
-            Self::Empty | Self::Header => (554, "5.6.0"),
+            Self::Empty | Self::Header | Self::Option { .. } | Self::UnknownOption { .. } => (554, "5.6.0"),
             Self::Loop => (554, "5.4.6"),
             Self::Later(_) => (451, "4.3.0"),
         };

@@ -10,6 +10,7 @@
 //! | `files` | the configuration, keys and their modes, authorities, database and files |
 //! | `bucket` | who can read the S3 credentials, and whether they have the permissions to read |
 //! | `clusters` | whether they are reached, and whether this machine's clock agrees |
+//! | `services` | texts and logos; whether a seal can be made; whether OpenID providers answer |
 //! | `ports` | whether the gateway serves, or could; whether Postfix takes what it sends |
 //! | `names` | the names in links, and the certificates of the web server before the pages |
 //! | `postfix` | whether its configuration leads mails through the gateway, and not in a circle |
@@ -23,6 +24,7 @@ mod milters;
 mod names;
 mod ports;
 mod postfix;
+mod services;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -161,6 +163,7 @@ pub async fn run(subject: &Subject) -> Report {
     checks.extend(files::look(&config).await);
     checks.extend(bucket::look(&config, subject.patience).await);
     checks.extend(clusters::look(&config, subject.patience).await);
+    checks.extend(Box::pin(services::look(&config, subject.patience)).await);
     checks.extend(ports::look(&config, subject.patience).await);
     checks.extend(names::look(&config, subject.patience).await);
     checks.extend(postfix::look(&config, subject.postfix.as_deref(), subject.patience).await);

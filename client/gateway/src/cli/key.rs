@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use age::secrecy::ExposeSecret as _;
 use clap::{Args, Subcommand};
-use zeroize::Zeroizing;
 
 use super::show::print;
 use super::{Exit, create_secret};
@@ -36,9 +34,7 @@ pub(super) struct New {
 
 impl New {
     fn run(self) -> anyhow::Result<Exit> {
-        let key = age::x25519::Identity::generate();
-        let public = key.to_public();
-        let text = Zeroizing::new(format!("# public key: {public}\n{}\n", key.to_string().expose_secret()));
+        let (text, public) = fairpost_gateway::vault::generate_key();
         create_secret(&self.out, text.as_bytes())?;
         print(&format!("{public}\n"))?;
         Ok(Exit::Done)

@@ -5,11 +5,14 @@ mod backup;
 mod check;
 mod customer;
 mod demo;
+mod export;
+mod init;
 mod key;
 mod run;
 mod shell;
 mod show;
 mod status;
+mod texts;
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -40,12 +43,16 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Init(init::Init),
     Run(run::Run),
     Check(check::Check),
     Demo(demo::Demo),
     Status(status::Status),
     Backup(backup::Backup),
     Restore(backup::Restore),
+    Export(export::Export),
+    Usage(export::Usage),
+    Texts(texts::Texts),
     #[command(subcommand)]
     Customer(customer::Verb),
     #[command(subcommand)]
@@ -101,12 +108,16 @@ pub(crate) fn main() -> ExitCode {
         }
     };
     let exit = match arguments.command {
+        Command::Init(verb) => verb.run(),
         Command::Run(verb) => verb.run(),
         Command::Check(verb) => verb.run(),
         Command::Demo(verb) => verb.run(),
         Command::Status(verb) => verb.run(),
         Command::Backup(verb) => verb.run(),
         Command::Restore(verb) => verb.run(),
+        Command::Export(verb) => verb.run(),
+        Command::Usage(verb) => verb.run(),
+        Command::Texts(verb) => verb.run(),
         Command::Customer(verb) => verb.run(),
         Command::ApiKey(verb) => verb.run(),
         Command::Key(verb) => verb.run(),

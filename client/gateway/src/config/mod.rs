@@ -3,8 +3,11 @@
 //! Relative paths are relative to the file's own folder. An unknown key is an error, so that a typo can't pass for a default. A value
 //! is taken from the environment (`FAIRPOST_GATEWAY_…`, a double underscore between table and key) before the file.
 
+mod profile;
+mod services;
 mod tables;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -14,8 +17,9 @@ use figment::Figment;
 use figment::providers::{Env, Format as _, Toml};
 use serde::{Deserialize, Serialize};
 
-use crate::i18n::Language;
-use crate::model::domain;
+use crate::model::{MAX_REMINDERS, domain};
+pub use profile::Profile;
+pub use services::{Evidence, Oidc, Pkcs11, Seal, Sms};
 pub use tables::{Api, Cards, Cluster, Directory, MAX_BYTES, Pickup, Receipts, Relay, Submission};
 
 /// What the names of environment variables for the configuration begin with.
@@ -62,7 +66,7 @@ pub struct Config {
     pub domain: String,
     /// The domains whose people send through this gateway. It makes identities for them, and for nobody else.
     pub customers: Vec<String>,
-    /// The language of mails and pages where the reader has named none: `en`, `de` or `it`.
+    /// The language of mails and pages where the reader has named none.
     #[serde(default = "default_language")]
     pub language: String,
     /// The folder for the database and the sealed mails, where they are not elsewhere.
@@ -105,6 +109,24 @@ pub struct Config {
     pub api: Option<Api>,
     /// Where metrics and `/healthz` are served over plain HTTP: a loopback address.
     pub metrics_listen: Option<SocketAddr>,
+    /// A directory with files `CODE.ftl` that override texts or add languages.
+    pub texts: Option<PathBuf>,
+    /// The provider's identity, and the defaults for all mails.
+    #[serde(default)]
+    pub provider: Profile,
+    /// The same for single customer domains.
+    #[serde(default)]
+    pub domains: BTreeMap<String, Profile>,
+    /// Proofs of posting, and how long evidence is kept.
+    #[serde(default)]
+    pub evidence: Evidence,
+    /// The seal on certificates; none: they have none.
+    pub seal: Option<Seal>,
+    /// The service that sends codes by SMS.
+    pub sms: Option<Sms>,
+    /// OpenID providers, by the name that senders use.
+    #[serde(default)]
+    pub oidc: BTreeMap<String, Oidc>,
 }
 
 fn default_language() -> String {
@@ -174,9 +196,36 @@ impl Config {
         self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(domain))
     }
 
-    /// The language of this code, else the configured one.
-    pub fn language_or_default(&self, code: &str) -> Language {
-        Language::from_code(code).or_else(|| Language::from_code(&self.language)).unwrap_or_default()
+    /// A setting for this sender's mails: that of her domain, else the provider's.
+    pub fn setting<'c, T>(
+        &'c self,
+        sender: &fairpost::Address,
+        get: impl Fn(&'c Profile) -> Option<T>,
+    ) -> Option<T> {
+        let own = self.domains.iter().find(|(name, _)| name.eq_ignore_ascii_case(domain(sender)));
+        own.and_then(|(_, profile)| get(profile)).or_else(|| get(&self.provider))
+    }
+
+    /// Whether this sender's domain has opted in to keeping openings.
+    pub fn keeps_content(&self, sender: &fairpost::Address) -> bool {
+        self.setting(sender, |profile| profile.keep_content.then_some(())).is_some()
+    }
+
+    /// All profiles, each with the name of its table.
+    pub fn profiles(&self) -> impl Iterator<Item = (String, &Profile)> {
+        let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
+        std::iter::once(("provider".to_owned(), &self.provider)).chain(domains)
+    }
+
+    /// The public address of the recipients' pages, without a slash at its end.
+    pub fn pickup_url(&self) -> Option<&str> {
+        let url = self.relay.pickup_url.as_ref().or(self.pickup.as_ref().map(|pickup| &pickup.url))?;
+        Some(url.trim_end_matches('/'))
+    }
+
+    /// The public address of the verification page.
+    pub fn verification_page(&self) -> Option<String> {
+        self.pickup_url().map(|url| format!("{url}/verify"))
     }
 
     /// Whether Postfix has a port for the gateway that signs nothing. It is optional without incoming mail.
@@ -198,6 +247,17 @@ impl Config {
         if let Some(pickup) = &mut self.pickup {
             pickup.authority = folder.join(&pickup.authority);
         }
+        let mut paths: Vec<&mut PathBuf> = self.texts.iter_mut().chain(&mut self.provider.logo).collect();
+        paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
+        paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
+        paths.extend(self.oidc.values_mut().map(|oidc| &mut oidc.client_secret_file));
+        if let Some(seal) = &mut self.seal {
+            paths.extend(seal.key.iter_mut().chain([&mut seal.certificate]));
+            paths.extend(seal.pkcs11.iter_mut().flat_map(|hsm| [&mut hsm.module, &mut hsm.pin_file]));
+        }
+        for path in paths {
+            *path = folder.join(&path);
+        }
     }
 
     fn conflict(&self) -> Option<String> {
@@ -207,8 +267,38 @@ impl Config {
         if self.customers.is_empty() {
             return Some("customers is empty: name the domains whose people may send".to_owned());
         }
+        let is_customer =
+            |name: &str| self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(name));
+        if let Some(name) = self.domains.keys().find(|name| !is_customer(name)) {
+            return Some(format!("[domains.{name:?}] is for a domain that is not in `customers`"));
+        }
+        if self.provider.keep_content {
+            return Some("keep_content is each customer's choice: set it in [domains.\"DOMAIN\"]".to_owned());
+        }
+        if self.evidence.keep_days.is_some_and(|days| days < self.keep_days) {
+            return Some(format!("evidence.keep_days is less than keep_days ({})", self.keep_days));
+        }
+        let problem = |(table, profile)| Some(format!("{table}.{}", self.profile_conflict(profile)?));
+        if let Some(problem) = self.profiles().find_map(problem) {
+            return Some(problem);
+        }
         let public = self.metrics_listen.filter(|address| !address.ip().is_loopback());
         public.map(|address| format!("metrics_listen is {address}: only a loopback address is allowed"))
+    }
+
+    fn profile_conflict(&self, profile: &Profile) -> Option<String> {
+        if profile.reminders.as_ref().is_some_and(|reminders| reminders.len() > MAX_REMINDERS) {
+            return Some(format!("reminders has more than {MAX_REMINDERS} times"));
+        }
+        let factor = profile.factor.as_deref()?;
+        match (factor, factor.strip_prefix("oidc:")) {
+            ("sms", _) if self.sms.is_none() => Some("factor needs the table [sms]".to_owned()),
+            (_, Some(name)) if !self.oidc.contains_key(name) => {
+                Some(format!("factor needs the table [oidc.{name}]"))
+            }
+            ("none" | "passphrase" | "sms", _) | (_, Some(_)) => None,
+            _ => Some(format!("factor is {factor:?}, and must be passphrase, sms, oidc:NAME or none")),
+        }
     }
 }
 
@@ -268,6 +358,12 @@ mod tests {
             ("custommers = []", "custommers"),
             ("[pickup]\nlisten = '127.0.0.1:1'", "url"),
             ("[api]\nlisten = 'here'", "api"),
+            ("[domains.'example.net']\ndays = 7", "not in `customers`"),
+            ("[provider]\nkeep_content = true", "each customer's choice"),
+            ("[provider]\nreminders = ['soon']", "no time such as 3d"),
+            ("[domains.'example.org']\nfactor = 'sms'", "needs the table [sms]"),
+            ("[provider]\nfactor = 'password'", "must be passphrase"),
+            ("[evidence]\nkeep_days = 10", "less than keep_days"),
             ("metrics_listen = '0.0.0.0:9000'", "metrics_listen is 0.0.0.0:9000"),
         ] {
             let error = read(format!("{LEAST}{line}").as_bytes()).unwrap_err();

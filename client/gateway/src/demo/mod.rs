@@ -21,12 +21,15 @@ mod story;
 
 use std::fs;
 use std::future::pending;
+use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use fairpost::interrupt;
+use fairpost::pades::testing::TimestampServer;
+use fairpost::{interrupt, pades};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -42,6 +45,9 @@ const GATEWAY: &str = "certified.example.org";
 const ANNA: &str = "anna@example.org";
 /// Who receives, and has no software of ours.
 const BEN: &str = "ben@example.net";
+
+/// The second factor.
+const PASSPHRASE: &str = "blue harbour";
 
 /// How it is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +99,8 @@ async fn play(folder: &Path, form: Form, tell: &impl Fn(&str)) -> anyhow::Result
         }
     };
     let relay = if postfix.is_some() { ports.postfix.back } else { incoming.local_addr()? };
-    let config = configure(folder, &ports, relay).await?;
+    let timestamps = TimestampServer::try_start().await.context("the time-stamp authority")?;
+    let config = configure(folder, &ports, relay, &timestamps).await?;
     let mailboxes = Arc::new(Mailboxes::new());
     tokio::spawn(Arc::clone(&mailboxes).serve(incoming));
     let desk = Desk { mailboxes, door };
@@ -112,6 +119,7 @@ async fn play(folder: &Path, form: Form, tell: &impl Fn(&str)) -> anyhow::Result
         tell(&format!(
             "\nAnna writes a certified mail:  http://{address}/anna\nBen reads his mail:            http://{address}/ben"
         ));
+        tell(&format!("Anybody checks a certificate:  http://{}/verify", ports.pickup));
         tell("\nCtrl-C ends it all.");
         pending().await
     };
@@ -147,12 +155,24 @@ async fn free_ports(mailboxes: SocketAddr) -> std::io::Result<Addresses> {
 }
 
 /// The gateway's configuration, as a provider would write it.
-async fn configure(folder: &Path, ports: &Addresses, relay: SocketAddr) -> anyhow::Result<Config> {
+async fn configure(
+    folder: &Path,
+    ports: &Addresses,
+    relay: SocketAddr,
+    timestamps: &TimestampServer,
+) -> anyhow::Result<Config> {
     let own = folder.join("gateway");
     fs::create_dir(&own)?;
     let key = own.join("gateway.key");
     let mut command = tokio::process::Command::new(std::env::current_exe()?);
     servers::run(command.args(["key", "new", "--out"]).arg(key)).await?;
+    let seal = pades::generate("Example Post (demo)")?;
+    let mut key = fs::File::options().write(true).create_new(true).mode(0o600).open(own.join("seal.key"))?;
+    key.write_all(seal.key_pem.as_bytes())?;
+    fs::write(own.join("seal.crt"), &seal.chain_pem)?;
+    fs::write(own.join("seal-ca.crt"), format!("{}{}", seal.ca_pem, timestamps.ca_pem()))?;
+    fs::write(own.join("logo.png"), include_bytes!("logo.png"))?;
+    let timestamp_url = timestamps.url();
     let Addresses { postfix, pickup, metrics } = ports;
     let path = own.join("gateway.toml");
     let gateway = postfix.gateway;
@@ -161,7 +181,10 @@ async fn configure(folder: &Path, ports: &Addresses, relay: SocketAddr) -> anyho
          [[clusters]]\nname = \"demo\"\ntrust = \"../cluster/cluster.trust\"\n\n[submission]\nlisten = \"{gateway}\"\n\n\
          [relay]\naddress = \"{relay}\"\n\n\
          [pickup]\nlisten = \"{pickup}\"\nurl = \"http://{pickup}\"\nauthority = \"../cluster/ca\"\n\n\
-         [cards]\nask_providers = false\n"
+         [cards]\nask_providers = false\n\n\
+         [provider]\nname = \"Example Post\"\nhelp = \"help@example.org\"\n\n\
+         [domains.\"example.org\"]\nname = \"Example Estates\"\nlogo = \"logo.png\"\ncolor = \"#0f6b5c\"\n\n\
+         [seal]\ncertificate = \"seal.crt\"\nkey = \"seal.key\"\ntimestamp_url = \"{timestamp_url}\"\n"
     );
     fs::write(&path, text)?;
     Ok(Config::read(&path)?)

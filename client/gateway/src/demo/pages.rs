@@ -8,14 +8,17 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_T
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Form, Router, middleware};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use mail_builder::MessageBuilder;
+use mail_builder::headers::text::Text;
 use mail_parser::{Message, MessageParser, MimeHeaders as _};
 use maud::{DOCTYPE, Markup, html};
 use serde::Deserialize;
 
 use super::door::Door;
 use super::mailboxes::Mailboxes;
-use super::{ANNA, BEN};
+use super::{ANNA, BEN, PASSPHRASE};
 use crate::this_machine;
 
 /// No script runs, nothing is loaded, and only this server's own pages are shown in frames.
@@ -41,6 +44,8 @@ struct Typed {
     to: String,
     subject: String,
     text: String,
+    #[serde(default)]
+    passphrase: String,
 }
 
 pub(super) fn routes(desk: Desk) -> Router {
@@ -49,14 +54,18 @@ pub(super) fn routes(desk: Desk) -> Router {
         .route("/anna", get(form).post(send))
         .route("/ben", get(async || Redirect::to(&format!("/mailbox/{BEN}"))))
         .route("/mailbox/{address}", get(mailbox))
+        .route("/mail/{number}", get(formatted))
         .route("/mail/{number}/{part}", get(attachment))
         .layer(middleware::from_fn(this_machine::serve_only))
         .with_state(desk)
 }
 
 /// A mail as a mail program writes it.
-pub(super) fn write(to: &str, subject: &str, text: &str) -> std::io::Result<String> {
-    let mail = MessageBuilder::new().from(("Anna", ANNA)).to(to).subject(subject).text_body(text);
+pub(super) fn write(to: &str, subject: &str, text: &str, passphrase: &str) -> std::io::Result<String> {
+    let mut mail = MessageBuilder::new().from(("Anna", ANNA)).to(to).subject(subject).text_body(text);
+    if !passphrase.trim().is_empty() {
+        mail = mail.header("Fairpost-Passphrase", Text::new(passphrase));
+    }
     mail.write_to_string()
 }
 
@@ -70,6 +79,7 @@ async fn form() -> Response {
                 label { "To" input name="to" type="email" required value=(BEN); }
                 label { "Subject" input name="subject" required value="Notice of termination"; }
                 label { "Text" textarea name="text" rows="6" required { "Dear Ben,\n\nthe lease ends in June.\n\nAnna" } }
+                label { "Passphrase, which Anna tells Ben on the phone (optional)" input name="passphrase" value=(PASSPHRASE); }
                 button { "Send, certified" }
             }
             h2 { "Anna's inbox" }
@@ -80,7 +90,7 @@ async fn form() -> Response {
 
 async fn send(State(desk): State<Desk>, Form(typed): Form<Typed>) -> Response {
     let handed_in = async {
-        let mail = write(&typed.to, &typed.subject, &typed.text)?;
+        let mail = write(&typed.to, &typed.subject, &typed.text, &typed.passphrase)?;
         desk.door.hand_in(ANNA, &typed.to, &mail).await
     };
     match handed_in.await {
@@ -119,13 +129,35 @@ fn shown(number: usize, mail: &Message<'_>) -> Markup {
     let text = mail.body_text(0).unwrap_or_default();
     html! {
         article {
-            strong { (mail.subject().unwrap_or("(no subject)")) } " from " (from)
+            strong { (mail.subject().unwrap_or("(no subject)")) } " from " (from) " · "
+            a href=(format!("/mail/{number}")) target="_blank" { "as a mail program shows it" }
             pre { @for word in text.split_inclusive(char::is_whitespace) { (linked(word)) } }
-            @for (part, attachment) in mail.attachments().enumerate() {
+            @for (part, attachment) in mail.attachments().enumerate().filter(|(_, file)| file.content_id().is_none()) {
                 a href=(format!("/mail/{number}/{part}")) { (attachment.attachment_name().unwrap_or("attachment")) } " "
             }
         }
     }
+}
+
+/// The mail's HTML part, with its logo.
+async fn formatted(State(desk): State<Desk>, Path(number): Path<usize>) -> Response {
+    let all = desk.mailboxes.all();
+    let Some(mail) = all.get(number).and_then(|received| MessageParser::default().parse(&*received.mail))
+    else {
+        return (StatusCode::NOT_FOUND, "there is no such mail\n").into_response();
+    };
+    let mut page = mail.body_html(0).unwrap_or_default().into_owned();
+    for (id, part) in mail.parts.iter().filter_map(|part| Some((part.content_id()?, part))) {
+        page = page.replace(
+            &format!("cid:{id}"),
+            &format!("data:image/png;base64,{}", BASE64_STANDARD.encode(part.contents())),
+        );
+    }
+    let policy = (
+        CONTENT_SECURITY_POLICY,
+        "default-src 'none'; style-src 'unsafe-inline'; img-src data:; form-action 'none'",
+    );
+    ([policy, (CONTENT_TYPE, "text/html; charset=utf-8")], page).into_response()
 }
 
 /// A word, as a link if it is an address of the web.

@@ -8,18 +8,18 @@ use reqwest::header::{COOKIE, SET_COOKIE};
 use reqwest::{Client, Response, StatusCode, redirect};
 
 use super::pages::{self, Desk};
-use super::{ANNA, BEN, servers};
+use super::{ANNA, BEN, PASSPHRASE, servers};
 
 const SUBJECT: &str = "Notice of termination";
 /// What only Ben may read, once he has accepted.
 const SECRET: &str = "The lease ends in June.";
 
 /// What is told of the judgment: it is longer.
-const TOLD: [&str; 4] = ["Verdict", "Recorded", "From", "To"];
+const TOLD: [&str; 6] = ["Verdict", "Posted", "Recorded", "From", "To", "Seal"];
 
 /// Plays it, with the cluster's files in `folder`. An error says what did not go as it should.
 pub(super) async fn play(folder: &Path, desk: &Desk, tell: &impl Fn(&str)) -> anyhow::Result<()> {
-    let mail = pages::write(BEN, SUBJECT, &format!("Dear Ben,\n\n{SECRET}\n\nAnna\n"))?;
+    let mail = pages::write(BEN, SUBJECT, &format!("Dear Ben,\n\n{SECRET}\n\nAnna\n"), PASSPHRASE)?;
     desk.door.hand_in(ANNA, BEN, &mail).await?;
     tell("Anna presses \"send\" in her mail program. The gateway seals the mail, and it goes on to Ben.");
 
@@ -37,8 +37,16 @@ pub(super) async fn play(folder: &Path, desk: &Desk, tell: &impl Fn(&str)) -> an
     // Elsewhere a link scanner opens and presses everything; the code is in Ben's mailbox alone.
     went(browser.post(format!("{link}/code")).send().await?)?;
     let code = desk.mailboxes.find(BEN, |mail| word(mail, is_code)).await;
-    tell(&format!("He has a code sent to his mailbox, types {code}, and accepts."));
-    let accepted = went(browser.post(format!("{link}/accept")).form(&[("code", code)]).send().await?)?;
+    tell(&format!(
+        "He has a code sent to his mailbox, types {code} and the passphrase that Anna told him, and accepts."
+    ));
+    let accepted = went(
+        browser
+            .post(format!("{link}/accept"))
+            .form(&[("code", code.as_str()), ("factor", PASSPHRASE)])
+            .send()
+            .await?,
+    )?;
     let cookie = accepted.headers().get(SET_COOKIE).context("expected that Ben may read, but he may not")?;
     let cookie = cookie.to_str()?.split(';').next().unwrap_or_default().to_owned();
     let text =
@@ -50,11 +58,23 @@ pub(super) async fn play(folder: &Path, desk: &Desk, tell: &impl Fn(&str)) -> an
     std::fs::write(folder.join("certificate.pdf"), certificate)?;
     tell("Anna finds the certificate in her inbox. A court needs no server to judge it:");
     let mut judge = servers::command("fairpost")?;
-    judge.args(["verify", "--cluster", "cluster/cluster.trust", "certificate.pdf"]).current_dir(folder);
+    judge
+        .args([
+            "verify",
+            "--cluster",
+            "cluster/cluster.trust",
+            "--seal-ca",
+            "gateway/seal-ca.crt",
+            "certificate.pdf",
+        ])
+        .current_dir(folder);
     let judged = servers::run(&mut judge).await?;
-    tell("  $ fairpost verify --cluster cluster.trust certificate.pdf");
+    tell("  $ fairpost verify --cluster cluster.trust --seal-ca seal-ca.crt certificate.pdf");
     let told = judged.lines().filter(|line| TOLD.iter().any(|name| line.starts_with(name)));
     told.for_each(|line| tell(&format!("  {line}")));
+    let pickup = link.split("/m/").next().unwrap_or_default();
+    browser.get(format!("{pickup}/verify")).send().await?.error_for_status()?;
+    tell(&format!("So can anybody in a browser, on the page that the certificate names:\n  {pickup}/verify"));
     Ok(())
 }
 
@@ -83,7 +103,6 @@ fn is_code(word: &str) -> bool {
 
 fn certificate(mail: &[u8]) -> Option<Vec<u8>> {
     let mail = MessageParser::default().parse(mail)?;
-    let is_pdf = |name: &str| Path::new(name).extension().is_some_and(|extension| extension == "pdf");
-    let found = mail.attachments().find(|part| part.attachment_name().is_some_and(is_pdf))?;
+    let found = mail.attachments().find(|part| part.attachment_name() == Some("certificate.pdf"))?;
     Some(found.contents().to_vec())
 }

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::answer::Answer;
 use crate::config::Config;
 use crate::files::Content;
-use crate::model::{Report, Stage};
+use crate::model::{Report, Stage, Step};
 use crate::smtp::ReturnPath;
 use crate::{Gateway, dsn, metrics};
 
@@ -42,7 +42,7 @@ pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Answer
     let noted = match ReturnPath::parse(&gateway.config, to) {
         Some(ReturnPath::Invitation(id)) => about_invitation(gateway, &id, report).await,
         Some(ReturnPath::Code(id)) => about_code(gateway, &id, report).await,
-        Some(ReturnPath::OpenedMail) | None => Ok(false),
+        Some(ReturnPath::Ignored) | None => Ok(false),
     };
     match noted {
         Ok(true) => Answer::new(250, "2.0.0", "noted"),
@@ -79,7 +79,11 @@ async fn about_invitation(gateway: &Gateway, id: &str, report: Content) -> anyho
         dsn::Report::AutoReply => (Report::AutoReply, Some(text)),
         dsn::Report::Unknown => (Report::Unknown, Some(text)),
     };
-    Ok(store.add_report(id, &report, original.as_deref()).await?)
+    let is_new = store.add_report(id, &report, original.as_deref()).await?;
+    if let (true, Report::Delayed(reason)) = (is_new, &report) {
+        store.record(&mail.exchange, Step::Delayed, reason).await?;
+    }
+    Ok(is_new)
 }
 
 async fn about_code(gateway: &Gateway, id: &str, report: Content) -> anyhow::Result<bool> {

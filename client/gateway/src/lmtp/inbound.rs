@@ -7,7 +7,6 @@
 
 use std::io::Seek as _;
 
-use fairpost::mail::Cover;
 use fairpost::{Address, SealedMail, address};
 use tokio::task::spawn_blocking;
 
@@ -16,10 +15,8 @@ use super::session::Envelope;
 use crate::Gateway;
 use crate::certify::header::{self, Header};
 use crate::files::Content;
-use crate::i18n::Language;
-use crate::model::Delivery;
-use crate::model::random_id;
-use crate::model::sealed_file;
+use crate::message::{Invitation, Message, PICKUP_AT_SENDER};
+use crate::model::{Delivery, MailOptions, random_id, sealed_file};
 use crate::smtp::{self, Letter, MARK};
 
 /// Takes a mail for one recipient, and hands it back to Postfix.
@@ -100,21 +97,21 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
     };
     let Some(page) = smtp::page(&gateway.config, &link) else { return Ok(mail) };
     let Some(part) = gateway.store.files().read(&sealed_file(&exchange)).await? else { return Ok(mail) };
-    let language = Language::from_code(&gateway.config.language).unwrap_or_default();
-    let (wording, domain) = (smtp::wording(language, Some(&page)), gateway.config.domain.clone());
-    let packing = spawn_blocking(move || {
-        let cover = Cover {
-            from: &terms.sender.address,
-            to: &terms.recipient.address,
-            expires: terms.expires,
-            exchange: terms.exchange(),
-            protocol: terms.protocol,
-            message_id: &seen.message_id,
-            date: terms.created,
-        };
-        smtp::pack(&wording, &domain, &cover, &seen.trace, part)
-    });
-    packing.await?
+    let (brand, texts) = gateway.presentation(None, &gateway.config.language);
+    let invitation = Invitation {
+        config: &gateway.config,
+        texts: &texts,
+        sender: &terms.sender.address,
+        recipient: &terms.recipient.address,
+        // The cover is not signed: its display name and Reply-To don't get this provider's layout around them.
+        options: &MailOptions::default(),
+        created: terms.created,
+        expires: terms.expires,
+        page: Some(page),
+        id: seen.message_id,
+    };
+    let message = Message { trace: seen.trace, ..invitation.message(part) };
+    Ok(spawn_blocking(move || message.write(&brand, &texts)).await??)
 }
 
 /// What is kept of the mail around a sealed part.
@@ -128,9 +125,10 @@ struct Seen {
 fn find(domain: &str, mut mail: Content) -> anyhow::Result<(Content, Option<(SealedMail, Seen)>)> {
     let header = Header::read(&mut mail)?;
     mail.rewind()?;
-    let Some(header) =
-        header.filter(|header| !header.all(MARK).any(|mark| mark.eq_ignore_ascii_case(domain)))
-    else {
+    let keeps_its_link = |header: &Header| {
+        header.count(PICKUP_AT_SENDER) > 0 || header.all(MARK).any(|mark| mark.eq_ignore_ascii_case(domain))
+    };
+    let Some(header) = header.filter(|header| !keeps_its_link(header)) else {
         return Ok((mail, None));
     };
     // Most mails have none: nothing of them is kept.

@@ -14,8 +14,7 @@ pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: Content)
         Ok(people) => people,
         Err(refusal) => return refusal.into(),
     };
-    let original =
-        Original { sender, recipient, mail, language: None, lifetime: None, key: None, max_bytes: None };
+    let original = Original::new(sender, recipient, mail);
     match certify(gateway, original).await {
         Ok(mail) => Answer::new(250, "2.0.0", format!("certified as {}", mail.id)),
         Err(refusal) => refusal.into(),

@@ -1,10 +1,12 @@
 //! Mails and events as the HTTP API and webhooks show them.
 
+use std::collections::BTreeMap;
+
 use fairpost::{Protocol, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Mail, Stage};
+use super::{Factor, Mail, Stage};
 
 /// A certified mail: one recipient, one verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -46,6 +48,27 @@ pub(crate) struct MailObject {
     /// The exchange that the cluster decides on, as it stands in proof and certificate.
     #[schema(example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
     exchange: String,
+    /// By when it was posted, as the cluster has confirmed; null until then.
+    #[schema(required, format = DateTime, example = "2026-03-02T09:30:01Z")]
+    posted: Option<String>,
+    /// When reminders are due, unless it has ended by then.
+    #[schema(example = json!(["2026-03-04T09:30:00Z"]))]
+    reminders: Vec<String>,
+    /// The second factor: `passphrase`, `sms` or `oidc`; null if the mailbox is enough.
+    #[schema(required, example = "sms")]
+    factor: Option<&'static str>,
+    /// Where replies go; null: to the sender.
+    #[schema(required, format = Email, example = "claims@example.org")]
+    reply_to: Option<String>,
+    /// Your own reference; null if it has none.
+    #[schema(required, example = "claim-1027")]
+    reference: Option<String>,
+    /// Your own keys and values.
+    #[schema(example = json!({"customer": "4711"}))]
+    metadata: BTreeMap<String, String>,
+    /// Whether only its evidence is kept. Then subject, Message-ID, reference and metadata are empty.
+    #[schema(example = false)]
+    archived: bool,
 }
 
 impl MailObject {
@@ -68,6 +91,18 @@ impl MailObject {
                 Protocol::Cmp2 => "CMP2".to_owned(),
             },
             exchange: mail.exchange.clone(),
+            posted: mail.posted.as_ref().map(Timestamp::to_string),
+            reminders: mail
+                .options
+                .reminders
+                .iter()
+                .map(|delay| mail.created.plus(delay.span()).to_string())
+                .collect(),
+            factor: mail.options.factor.as_ref().map(Factor::name),
+            reply_to: mail.options.reply_to.clone(),
+            reference: mail.options.reference.clone(),
+            metadata: mail.options.metadata.clone(),
+            archived: mail.is_archived,
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use fairpost::{Address, Protocol, Timestamp};
 
+use super::MailOptions;
+
 /// Where a certified mail stands. All but the first two are ends: each mail reaches one of them, once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Stage {
@@ -90,6 +92,12 @@ pub struct Mail {
     pub decided: Option<Timestamp>,
     /// Why it could not be delivered, in the words of a mail server; else empty.
     pub detail: String,
+    /// By when it was posted, once the cluster has confirmed that.
+    pub posted: Option<Timestamp>,
+    /// Whether its content, subject and options are gone, and only its evidence is kept.
+    pub is_archived: bool,
+    /// What its sender or the configuration chose for it.
+    pub options: MailOptions,
 }
 
 impl Mail {
@@ -113,10 +121,40 @@ impl Mail {
         format!("headers/{}", self.exchange)
     }
 
-    /// The names of all files that it can have.
-    pub fn files(&self) -> [String; 4] {
-        [self.sealed_file(), self.proof_file(), self.certificate_file(), self.header_file()]
+    /// The name of the file with its opening: the mail, and the salt of its commitment.
+    pub fn opening_file(&self) -> String {
+        opening_file(&self.exchange)
     }
+
+    /// The name of the file with its certificate without content, once that was needed.
+    pub fn evidence_file(&self) -> String {
+        format!("evidence/{}.pdf", self.exchange)
+    }
+
+    /// The names of the files that go when it is archived.
+    pub fn content_files(&self) -> [String; 4] {
+        [self.sealed_file(), self.certificate_file(), self.header_file(), self.opening_file()]
+    }
+
+    /// The names of all files that it can have.
+    pub fn files(&self) -> Vec<String> {
+        self.content_files().into_iter().chain([self.proof_file(), self.evidence_file()]).collect()
+    }
+}
+
+/// A sender's display name with her verified address, or that alone.
+pub(crate) fn sender_label(sender: &Address, options: &MailOptions) -> String {
+    match options.sender_name.as_str() {
+        "" => sender.to_string(),
+        name if name.chars().all(|character| character < '\u{590}') => format!("{name} ({sender})"),
+        // Right-to-left scripts begin there. The mark keeps such a name from reordering the address.
+        name => format!("{name}\u{200e} ({sender})"),
+    }
+}
+
+/// The name of the file with an exchange's opening.
+pub fn opening_file(exchange: &str) -> String {
+    format!("openings/{exchange}")
 }
 
 /// The name of the file with an exchange's sealed part.
@@ -154,6 +192,11 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// The name of the file with the recipient's certificate, for a mail from another provider.
+    pub fn certificate_file(&self) -> String {
+        format!("certificates/{}.pdf", self.exchange)
+    }
+
     /// The name of the file with its sealed part.
     pub fn sealed_file(&self) -> String {
         sealed_file(&self.exchange)

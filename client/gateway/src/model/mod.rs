@@ -2,19 +2,27 @@
 
 mod json;
 mod mail;
+mod options;
 mod owner;
 mod report;
 mod task;
+mod text;
+mod timeline;
 
 use fairpost::Address;
 use rand::RngCore as _;
 use sha2::{Digest as _, Sha256};
 
 pub(crate) use json::{Event, MailObject};
-pub use mail::{Delivery, Mail, Stage, sealed_file};
+pub(crate) use mail::sender_label;
+pub use mail::{Delivery, Mail, Stage, opening_file, sealed_file};
+pub use options::{Delay, Factor, MAX_REMINDERS, MailOptions};
+pub(crate) use options::{is_same_passphrase, normalize_passphrase};
 pub use owner::{Key, Owner};
 pub use report::Report;
 pub use task::{Progress, Task};
+pub(crate) use text::display_line;
+pub use timeline::{Step, TimelineEntry};
 
 /// The part behind the `@`.
 pub fn domain(address: &Address) -> &str {
@@ -36,4 +44,19 @@ pub(crate) fn random_id() -> String {
     let mut bytes = [0; 16];
     rand::rngs::OsRng.fill_bytes(&mut bytes);
     hex::encode(bytes)
+}
+
+/// Reads a time in RFC 3339, or a day, which begins at midnight UTC.
+///
+/// # Errors
+///
+/// Says what is expected.
+pub fn parse_time(text: &str) -> Result<fairpost::Timestamp, String> {
+    // A `+` in a query string arrives as a space.
+    let whole = if text.len() == 10 { format!("{text}T00:00:00Z") } else { text.replace(' ', "+") };
+    let millis =
+        whole.parse::<jiff::Timestamp>().ok().and_then(|time| u64::try_from(time.as_millisecond()).ok());
+    millis
+        .and_then(fairpost::Timestamp::from_millis)
+        .ok_or_else(|| format!("{text:?} is neither 2026-03-02 nor 2026-03-02T09:30:00Z"))
 }

@@ -12,6 +12,23 @@ pub enum Task {
         /// The mail's id.
         mail: String,
     },
+    /// Have the cluster confirm that a mail was posted.
+    Post {
+        /// The mail's id.
+        mail: String,
+    },
+    /// Send the sender a proof of posting that missed the first notification.
+    NotifyPosted {
+        /// The mail's id.
+        mail: String,
+    },
+    /// Remind the recipient.
+    Remind {
+        /// The mail's id.
+        mail: String,
+        /// The index of a scheduled reminder; from [`MAX_REMINDERS`](super::MAX_REMINDERS) on, one that was asked for.
+        number: usize,
+    },
     /// Ask the cluster what became of a mail.
     Follow {
         /// The mail's id.
@@ -50,6 +67,9 @@ impl Task {
     pub fn name(&self) -> String {
         match self {
             Self::Deliver { mail } => format!("deliver:{mail}"),
+            Self::Post { mail } => format!("post:{mail}"),
+            Self::NotifyPosted { mail } => format!("notify:{mail}:posted"),
+            Self::Remind { mail, number } => format!("remind:{mail}:{number}"),
             Self::Follow { mail } => format!("follow:{mail}"),
             Self::Withdraw { mail } => format!("withdraw:{mail}"),
             Self::Notify { mail, stage } => format!("notify:{mail}:{}", stage.name()),
@@ -66,6 +86,9 @@ impl Task {
         Some(match (kind, last.and_then(Stage::from_name)) {
             ("report", _) => Self::Report { mail, report: last?.to_owned() },
             ("deliver", None) => Self::Deliver { mail },
+            ("post", None) => Self::Post { mail },
+            ("notify", None) if last == Some("posted") => Self::NotifyPosted { mail },
+            ("remind", None) => Self::Remind { mail, number: last?.parse().ok()? },
             ("follow", None) => Self::Follow { mail },
             ("withdraw", None) => Self::Withdraw { mail },
             ("notify", Some(stage)) => Self::Notify { mail, stage },
@@ -80,7 +103,9 @@ impl Task {
             Self::Deliver { .. } => "deliver",
             Self::Follow { .. } => "follow",
             Self::Withdraw { .. } => "withdraw",
-            Self::Notify { .. } | Self::Report { .. } => "notify",
+            Self::Post { .. } => "post",
+            Self::Remind { .. } => "remind",
+            Self::Notify { .. } | Self::NotifyPosted { .. } | Self::Report { .. } => "notify",
             Self::Call { .. } => "call",
         }
     }
@@ -89,6 +114,9 @@ impl Task {
     pub fn mail(&self) -> &str {
         match self {
             Self::Deliver { mail }
+            | Self::Post { mail }
+            | Self::NotifyPosted { mail }
+            | Self::Remind { mail, .. }
             | Self::Follow { mail }
             | Self::Withdraw { mail }
             | Self::Notify { mail, .. }

@@ -101,6 +101,9 @@ async fn count(gateway: &Gateway) -> store::Result<()> {
     let backlog = database.backlog(fairpost::now()).await?;
     gauge!("fairpost_gateway_tasks").set(backlog.all as f64);
     gauge!("fairpost_gateway_tasks_overdue").set(backlog.overdue as f64);
+    if let Some(seal) = &gateway.seal {
+        gauge!("fairpost_gateway_seal_not_after_timestamp_seconds").set(seconds(seal.expires()));
+    }
     for (name, directory) in authority::all(&gateway.config) {
         if let Ok(end) = authority::end(&gateway.config, directory, fairpost::now()) {
             let name = name.word();

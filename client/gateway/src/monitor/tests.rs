@@ -23,7 +23,8 @@ async fn the_manual_lists_what_is_counted() {
     let recorder = recorder().unwrap();
     count_everything();
     let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let seal = crate::testing::write_seal(provider.folder.path(), "http://127.0.0.1:1");
+    let gateway = Gateway::open(provider.config(&seal)).await.unwrap();
     count(&gateway).await.unwrap();
     gauge!("fairpost_gateway_healthy").set(1);
 

@@ -10,20 +10,26 @@ use maud::html;
 use serde::Deserialize;
 
 use super::codes::{Checked, Codes, Issued};
+use super::factor::{self, Outcome};
 use super::look::{self, Problem};
 use super::outside::{Request, Route};
+use super::read::note;
 use super::recipient::{self, Answered};
-use super::texts::fill;
 use super::visit::{Standing, Visit, no_mail};
 use super::{code_mail, page, sessions};
 use crate::metrics;
+use crate::model::{Factor, Step};
 use crate::smtp::{self, ReturnPath};
 
 /// What the forms hold.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Answer {
-    code: String,
+    pub(super) code: String,
+    /// The passphrase, the code from the SMS, or the ticket of a login.
+    pub(super) factor: String,
+    /// `yes` if the recipient wants a new SMS.
+    pub(super) resend: String,
     /// `yes` once the recipient was asked whether he really declines.
     sure: String,
 }
@@ -37,11 +43,11 @@ pub(super) async fn send_code(visit: Visit) -> Response {
 }
 
 async fn send(visit: &Visit) -> anyhow::Result<Response> {
-    if let Standing::Ended(_) = visit.standing().await? {
+    if let Standing::Ended(_) = visit.standing() {
         return Ok(look::go(visit, ""));
     }
-    let (gateway, link, texts) = (&visit.pickup.gateway, &visit.delivery.link, visit.reader.texts);
-    let codes = Codes { store: &gateway.store, vault: &gateway.vault };
+    let (gateway, link, texts) = (&visit.pickup.gateway, &visit.delivery.link, &visit.reader.texts);
+    let codes = Codes::of(gateway);
     let (status, problem) = match codes.issue(link, visit.now).await? {
         Issued::Code { code, return_id } => {
             let (mail, route) =
@@ -49,6 +55,10 @@ async fn send(visit: &Visit) -> anyhow::Result<Response> {
             match visit.pickup.outside.send(route, &visit.delivery.recipient, mail).await {
                 Ok(()) => {
                     metrics::code_sent();
+                    // Codes for reading again are no part of the delivery.
+                    if visit.standing() == Standing::Open {
+                        gateway.store.record(&visit.delivery.exchange, Step::CodeSent, "").await?;
+                    }
                     return Ok(look::go(visit, ""));
                 }
                 Err(error @ smtp::Error::Permanent(_)) => {
@@ -60,18 +70,12 @@ async fn send(visit: &Visit) -> anyhow::Result<Response> {
                 Err(error) => {
                     tracing::warn!(%error, "a code could not be sent");
                     codes.take_back(link).await?;
-                    (StatusCode::SERVICE_UNAVAILABLE, texts.code.unsent.to_owned())
+                    (StatusCode::SERVICE_UNAVAILABLE, texts.get("code-unsent"))
                 }
             }
         }
-        Issued::TooMany(until) => (
-            StatusCode::TOO_MANY_REQUESTS,
-            fill(texts.code.too_many, &[("time", &texts.until(visit.now, until))]),
-        ),
-        Issued::Closed(until) => (
-            StatusCode::TOO_MANY_REQUESTS,
-            fill(texts.code.closed, &[("time", &texts.until(visit.now, until))]),
-        ),
+        Issued::TooMany(until) => visit.wait_until("code-too-many", until),
+        Issued::Closed(until) => visit.wait_until("code-closed", until),
     };
     Ok(look::answer(visit, status, Some(Problem::Sending(problem))).await)
 }
@@ -91,64 +95,60 @@ pub(super) async fn refuse(visit: Visit, typed: Typed) -> Response {
 }
 
 async fn decide(visit: &Visit, typed: &Answer, request: Request) -> anyhow::Result<Response> {
-    let standing = visit.standing().await?;
+    let standing = visit.standing();
     if let Standing::Ended(_) = standing {
         return Ok(look::go(visit, ""));
     }
     if let Some(response) = refuse_code(visit, &typed.code).await? {
         return Ok(response);
     }
+    let authentication = match Box::pin(factor::check(visit, standing, typed)).await? {
+        Outcome::Passed(authentication) => authentication,
+        Outcome::Pending(page) => return Ok(page),
+    };
     if visit.delivery.token.is_some() && standing == Standing::Accepted {
         return begin_reading(visit).await;
     }
-    let is_sure = typed.sure == "yes";
-    if request == Request::Decline && !is_sure {
-        return Ok(ask_again(visit, &typed.code));
+    if request == Request::Decline && typed.sure != "yes" {
+        return Ok(ask_again(visit, typed));
     }
-    let answered = recipient::answer(visit.pickup.clone(), visit.delivery.clone(), request).await?;
-    let faults = &visit.reader.texts.faults;
-    let (status, [title, text]) = match answered {
+    if standing == Standing::Open {
+        let factor = visit.factor().map_or("", Factor::name);
+        visit.pickup.gateway.store.record(&visit.delivery.exchange, Step::Authenticated, factor).await?;
+    }
+    let answered =
+        recipient::answer(visit.pickup.clone(), visit.delivery.clone(), request, authentication).await?;
+    let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
+    let (status, id) = match answered {
         Answered::Verdict(Verdict::Released) => return begin_reading(visit).await,
         Answered::Verdict(_) => return Ok(look::go(visit, "")),
         Answered::Gone => return Ok(no_mail(&visit.reader)),
-        Answered::CertificateRejected => return Ok(dead_end(visit, faults.certificate_rejected)),
-        Answered::ForeignKey => return Ok(dead_end(visit, faults.foreign_key)),
-        Answered::Undecided => (StatusCode::ACCEPTED, faults.undecided),
-        Answered::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, faults.later),
+        Answered::CertificateRejected => return dead_end("fault-certificate-rejected"),
+        Answered::ForeignKey => return dead_end("fault-foreign-key"),
+        Answered::Undecided => (StatusCode::ACCEPTED, "fault-undecided"),
+        Answered::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "fault-later"),
     };
     let below = if request == Request::Decline { "/refuse" } else { "/accept" };
-    let content = html! {
-        h1 { (title) }
-        p { (text) }
-        (look::again(visit, below, &typed.code, is_sure, faults.try_again))
-    };
-    let mut response = page::page(visit, status, title, "", &content);
+    let retry =
+        look::again(visit, below, &[("code", &typed.code), ("factor", &typed.factor), ("sure", &typed.sure)]);
+    let mut response = note(visit, status, id, &retry);
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("30"));
     Ok(response)
 }
 
-/// The page for an answer that no retry can make count.
-fn dead_end(visit: &Visit, [title, text]: [&str; 2]) -> Response {
-    let content = html! { h1 { (title) } p { (fill(text, &[("sender", visit.delivery.sender.as_str())])) } };
-    page::page(visit, StatusCode::CONFLICT, title, "", &content)
-}
-
 /// The answer to a code that is not the right one; none if it is.
 async fn refuse_code(visit: &Visit, typed: &str) -> anyhow::Result<Option<Response>> {
-    let (gateway, texts) = (&visit.pickup.gateway, visit.reader.texts);
-    let codes = Codes { store: &gateway.store, vault: &gateway.vault };
+    let (gateway, texts) = (&visit.pickup.gateway, &visit.reader.texts);
+    let codes = Codes::of(gateway);
     let (status, problem) = match codes.check(&visit.delivery.link, typed, visit.now).await? {
         Checked::Right => return Ok(None),
-        Checked::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.code.missing.to_owned()),
-        Checked::Old => (StatusCode::UNPROCESSABLE_ENTITY, texts.code.old.to_owned()),
+        Checked::Missing => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-missing")),
+        Checked::Old => (StatusCode::UNPROCESSABLE_ENTITY, texts.get("code-old")),
         Checked::Wrong(left) => {
             metrics::code_wrong();
-            (StatusCode::UNPROCESSABLE_ENTITY, fill(texts.code.wrong, &[("left", &left.to_string())]))
+            (StatusCode::UNPROCESSABLE_ENTITY, texts.format("code-wrong", &[("left", &left.to_string())]))
         }
-        Checked::Closed(until) => (
-            StatusCode::TOO_MANY_REQUESTS,
-            fill(texts.code.closed, &[("time", &texts.until(visit.now, until))]),
-        ),
+        Checked::Closed(until) => visit.wait_until("code-closed", until),
     };
     Ok(Some(look::answer(visit, status, Some(Problem::Code(problem))).await))
 }
@@ -162,17 +162,16 @@ async fn begin_reading(visit: &Visit) -> anyhow::Result<Response> {
     Ok(response)
 }
 
-fn ask_again(visit: &Visit, code: &str) -> Response {
-    let texts = &visit.reader.texts.decline;
+fn ask_again(visit: &Visit, typed: &Answer) -> Response {
+    let title = visit.say("decline-title");
     let content = html! {
-        h1 { (texts.title) }
-        p { (fill(texts.meaning, &[("sender", visit.delivery.sender.as_str())])) }
+        h1 { (title) }
+        p { (visit.say("decline-meaning")) }
         form method="post" action=(visit.path("/refuse")) {
-            input type="hidden" name="code" value=(code);
-            input type="hidden" name="sure" value="yes";
-            button.final { (texts.sure) }
-            a.button.second href=(visit.path("")) { (texts.back) }
+            (look::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", "yes")]))
+            button.final { (visit.say("decline-sure")) }
+            a.button.second href=(visit.path("")) { (visit.say("decline-back")) }
         }
     };
-    page::page(visit, StatusCode::OK, texts.title, "", &content)
+    page::page(visit, StatusCode::OK, &title, "", &content)
 }

@@ -18,11 +18,12 @@ use rand::rngs::OsRng;
 
 use subtle::ConstantTimeEq as _;
 
-use super::texts::HOUR;
+use crate::Gateway;
 use crate::store::Store;
 use crate::store::codes::CodeRecord as Record;
 use crate::vault::Vault;
 
+pub(super) const HOUR: Span = Span::from_seconds(3600);
 /// How long a code is good.
 pub(super) const LIFETIME: Span = Span::from_seconds(15 * 60);
 /// How many codes are sent within an hour.
@@ -66,7 +67,30 @@ pub(super) struct Codes<'a> {
     pub(super) vault: &'a Vault,
 }
 
-impl Codes<'_> {
+impl<'a> Codes<'a> {
+    pub(super) const fn of(gateway: &'a Gateway) -> Self {
+        Self { store: &gateway.store, vault: &gateway.vault }
+    }
+
+    /// Counts a try of a secret that is kept elsewhere. While tries are closed, a right one is refused too.
+    pub(super) async fn count_try(
+        &self,
+        key: &str,
+        is_right: bool,
+        now: Timestamp,
+    ) -> anyhow::Result<Checked> {
+        let count = move |record: &mut Record| {
+            // Keeps the count from being forgotten as that of an old code.
+            record.made = now;
+            Ok(if now < record.closed_until {
+                Checked::Closed(record.closed_until)
+            } else {
+                record.count(now, is_right)
+            })
+        };
+        self.store.change_code_record(key, count).await
+    }
+
     /// A new code for this link, in place of the last one.
     pub(super) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<Issued> {
         let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
@@ -144,16 +168,20 @@ impl Record {
         if !self.is_good(now) {
             return Ok(Checked::Old);
         }
-        if is_right(&self.code)? {
+        Ok(self.count(now, is_right(&self.code)?))
+    }
+
+    fn count(&mut self, now: Timestamp, is_right: bool) -> Checked {
+        if is_right {
             self.wrong = 0;
-            return Ok(Checked::Right);
+            return Checked::Right;
         }
         self.wrong += 1;
         if self.wrong < MOST_WRONG {
-            return Ok(Checked::Wrong(MOST_WRONG - self.wrong));
+            return Checked::Wrong(MOST_WRONG - self.wrong);
         }
         (self.code, self.wrong, self.closed_until) = (Vec::new(), 0, now.plus(HOUR));
-        Ok(Checked::Closed(self.closed_until))
+        Checked::Closed(self.closed_until)
     }
 }
 

@@ -6,7 +6,6 @@ use maud::{Markup, html};
 
 use super::read::{Closed, answer, download, open};
 use super::recipient::{self, Unopened};
-use super::texts::fill;
 use super::visit::Visit;
 
 const PROOF: &str = "proof.cbor";
@@ -14,10 +13,9 @@ const SEALED_MAIL: &str = "message.fairpost";
 
 /// Both files, for the page that tells of the fraud, and how they are judged.
 pub(super) fn keep(visit: &Visit) -> Markup {
-    let [title, text] = visit.reader.texts.faults.fraud_proof;
     html! {
-        h2 { (title) }
-        p { (fill(text, &[("sender", visit.delivery.sender.as_str())])) }
+        h2 { (visit.say("fault-fraud-proof-title")) }
+        p { (visit.say("fault-fraud-proof")) }
         p { code { "fairpost verify --cluster cluster.trust --mail " (SEALED_MAIL) " " (PROOF) } }
         ul.files {
             li { a href=(visit.path("/mail/proof")) download=(PROOF) { (PROOF) } }

@@ -36,14 +36,12 @@ pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router
 }
 
 async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) -> Response {
-    let reader = visit::Reader::of(&pickup, request.uri(), request.headers(), None);
+    let reader = visit::Reader::of(&pickup, request.uri(), request.headers(), None, None);
     let mut response = if is_foreign(&pickup, request.method(), request.headers()) {
-        page::fault(&reader, StatusCode::FORBIDDEN, reader.texts.faults.elsewhere)
+        page::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
     } else {
         let answer = tokio::time::timeout(LONGEST, next.run(request)).await;
-        answer.unwrap_or_else(|_| {
-            page::fault(&reader, StatusCode::SERVICE_UNAVAILABLE, reader.texts.faults.ours)
-        })
+        answer.unwrap_or_else(|_| page::fault(&reader, StatusCode::SERVICE_UNAVAILABLE, "fault-ours"))
     };
     let headers = response.headers_mut();
     for (name, value) in HEADERS {

@@ -6,15 +6,14 @@ use fairpost::{Timestamp, Verdict};
 use maud::{Markup, html};
 
 use super::codes::{Codes, LIFETIME};
-use super::page;
-use super::texts::fill;
 use super::visit::{Standing, Visit};
+use super::{certificate, factor, page};
 use crate::metrics::{self, PickUp};
 use crate::model::Stage;
 
 /// `GET /m/LINK`. Reads only.
 pub(super) async fn show(visit: Visit) -> Response {
-    match Box::pin(may_read(&visit)).await {
+    match visit.may_read().await {
         Ok(true) => go(&visit, "/mail"),
         Ok(false) => {
             metrics::picked_up(PickUp::Seen);
@@ -22,10 +21,6 @@ pub(super) async fn show(visit: Visit) -> Response {
         }
         Err(error) => page::failure(&visit.reader, &error),
     }
-}
-
-async fn may_read(visit: &Visit) -> anyhow::Result<bool> {
-    Ok(visit.standing().await? == Standing::Accepted && visit.has_session().await?)
 }
 
 /// `GET` of an address that only takes forms, as when a telephone opens its last page again.
@@ -50,66 +45,73 @@ pub(super) async fn answer(visit: &Visit, status: StatusCode, problem: Option<Pr
 }
 
 async fn content(visit: &Visit, problem: Option<Problem>) -> anyhow::Result<(String, Markup)> {
-    let (texts, delivery) = (visit.reader.texts, &visit.delivery);
-    let until = texts.date(delivery.expires);
-    let facts =
-        [("sender", delivery.sender.as_str()), ("recipient", delivery.recipient.as_str()), ("until", &until)];
-    let say = |text: &str| fill(text, &facts);
-    let standing = visit.standing().await?;
-    let title = match standing {
-        Standing::Ended(verdict) => {
-            let is_undeliverable = visit.mail().await?.is_some_and(|mail| mail.stage == Stage::Undeliverable);
-            let [title, text] = match verdict {
-                Verdict::Withdrawn if is_undeliverable => texts.ends.undeliverable,
-                Verdict::Withdrawn => texts.ends.withdrawn,
-                Verdict::Refused => texts.ends.refused,
-                Verdict::Released | Verdict::Expired => texts.ends.expired,
-            };
-            return Ok((title.to_owned(), html! { h1 { (title) } p { (say(text)) } }));
-        }
-        Standing::Open => texts.look.title.to_owned(),
-        Standing::Accepted => texts.look.accepted.to_owned(),
-        Standing::Late => texts.look.late.to_owned(),
-    };
-    let gateway = &visit.pickup.gateway;
-    let codes = Codes { store: &gateway.store, vault: &gateway.vault };
-    let code = codes.current(&delivery.link, visit.now).await?;
+    let standing = visit.standing();
+    let title = visit.say(match standing {
+        Standing::Ended(verdict) => return Ok(ended(visit, verdict)),
+        Standing::Open => "look-title",
+        Standing::Accepted => "look-accepted",
+        Standing::Late => "look-late",
+    });
+    let code = Codes::of(&visit.pickup.gateway).current(&visit.delivery.link, visit.now).await?;
     // Without the server's words: they might quote the code, and this page is for anybody who has the link.
     let bounced =
-        code.as_ref().filter(|code| code.is_bounced).map(|_| Problem::Sending(say(texts.code.bounced)));
-    let (made, problem) = (code.map(|code| code.made), problem.or(bounced));
-    let remaining = texts.remaining(visit.now, delivery.expires);
+        code.as_ref().filter(|code| code.is_bounced).map(|_| Problem::Sending(visit.say("code-bounced")));
     let content = html! {
         h1 { (title) }
-        dl {
-            dt { (texts.from) } dd { (delivery.sender.as_str()) }
-            dt { (texts.to) } dd { (delivery.recipient.as_str()) }
-            dt { (texts.sent) } dd { (texts.date(delivery.created)) }
-            @if standing == Standing::Open {
-                dt { (texts.until) } dd { (until) @if !remaining.is_empty() { " (" (remaining) ")" } }
-            }
-        }
-        @match standing {
-            Standing::Accepted => p { (texts.look.read_again) },
-            Standing::Late => p { (say(texts.look.late_help)) },
-            _ => {
-                h2 { (texts.look.meaning) }
-                ul {
-                    li { (texts.look.you_read) }
-                    li { (say(texts.look.sender_proves)) }
-                    li { (say(texts.look.otherwise)) }
-                }
-                p { (texts.look.nothing_yet) }
-            }
-        }
-        (steps(visit, standing, made, problem))
+        (summary(visit))
+        @if standing == Standing::Open { p { (visit.say("look-nothing-yet")) } }
+        (steps(visit, standing, code.map(|code| code.made), problem.or(bounced)))
     };
     Ok((title, content))
 }
 
+fn ended(visit: &Visit, verdict: Verdict) -> (String, Markup) {
+    let id = match verdict {
+        Verdict::Withdrawn if visit.mail.as_ref().is_some_and(|mail| mail.stage == Stage::Undeliverable) => {
+            "end-undeliverable"
+        }
+        Verdict::Withdrawn => "end-withdrawn",
+        Verdict::Refused => "end-refused",
+        Verdict::Released | Verdict::Expired => "end-expired",
+    };
+    let title = visit.say(&format!("{id}-title"));
+    let content = html! { h1 { (title) } p { (visit.say(id)) } (certificate::link(visit)) };
+    (title, content)
+}
+
+/// Who writes to whom until when, and what answering means.
+pub(super) fn summary(visit: &Visit) -> Markup {
+    let (texts, delivery, standing) = (&visit.reader.texts, &visit.delivery, visit.standing());
+    let name = visit.mail.as_ref().map_or("", |mail| &mail.options.sender_name);
+    let remaining = texts.remaining(visit.now, delivery.expires);
+    html! {
+        dl {
+            dt { (texts.get("label-from")) }
+            dd {
+                @if !name.is_empty() { bdi { (name) } br; }
+                (delivery.sender.as_str()) " " small { "(" (texts.get("label-verified")) ")" }
+            }
+            dt { (texts.get("label-to")) } dd { (delivery.recipient.as_str()) }
+            dt { (texts.get("label-sent")) } dd { (texts.date(delivery.created)) }
+            @if standing == Standing::Open {
+                dt { (texts.get("label-until")) }
+                dd { (texts.date(delivery.expires)) @if !remaining.is_empty() { " (" (remaining) ")" } }
+            }
+        }
+        @match standing {
+            Standing::Accepted => p { (visit.say("look-read-again")) },
+            Standing::Late => p { (visit.say("look-late-help")) },
+            Standing::Ended(_) => {},
+            Standing::Open => {
+                h2 { (visit.say("look-meaning")) }
+                ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }
+            }
+        }
+    }
+}
+
 /// The two steps with the code: before one was sent, and after.
 fn steps(visit: &Visit, standing: Standing, made: Option<Timestamp>, problem: Option<Problem>) -> Markup {
-    let (texts, recipient) = (&visit.reader.texts.code, visit.delivery.recipient.as_str());
     let (code_problem, sending_problem) = match problem {
         Some(Problem::Code(problem)) => (Some(problem), None),
         Some(Problem::Sending(problem)) => (None, Some(problem)),
@@ -117,48 +119,58 @@ fn steps(visit: &Visit, standing: Standing, made: Option<Timestamp>, problem: Op
     };
     let Some(made) = made else {
         return html! {
-            h2 { (texts.first) }
+            h2 { (visit.say("code-first")) }
             @if let Some(problem) = code_problem.or(sending_problem) { p.bad role="alert" { (problem) } }
-            p { (fill(texts.why, &[("recipient", recipient)])) }
-            form method="post" action=(visit.path("/code")) { button { (texts.send) } }
+            p { (visit.say("code-why")) }
+            (factor::notice(visit))
+            form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } }
         };
     };
-    let time = visit.reader.texts.until(visit.now, made.plus(LIFETIME));
+    let (texts, recipient) = (&visit.reader.texts, visit.delivery.recipient.as_str());
+    let time = texts.until(visit.now, made.plus(LIFETIME));
     let described = if code_problem.is_some() { "problem hint" } else { "hint" };
-    let accept = match standing {
-        Standing::Accepted => texts.read,
-        Standing::Late => texts.ask,
-        _ => texts.accept,
-    };
     html! {
-        h2 { (texts.second) }
+        h2 { (texts.get("code-second")) }
         @if let Some(problem) = sending_problem { p.bad role="alert" { (problem) } }
-        p #hint { (fill(texts.hint, &[("recipient", recipient), ("time", &time)])) }
+        p #hint { (texts.format("code-hint", &[("recipient", recipient), ("time", &time)])) }
         form method="post" action=(visit.path("/accept")) {
-            label for="code" { (texts.label) }
+            label for="code" { (texts.get("code-label")) }
             @if let Some(problem) = &code_problem { p.bad #problem role="alert" { (problem) } }
             input #code name="code" inputmode="numeric" autocomplete="one-time-code" maxlength="20" required autofocus
                 aria-describedby=(described) aria-invalid=[code_problem.is_some().then_some("true")];
-            div {
-                button { (accept) }
-                @if standing == Standing::Open {
-                    button.second formaction=(visit.path("/refuse")) { (texts.decline) }
-                }
-            }
+            @if visit.factor().is_some() { div { button { (texts.get("factor-continue")) } } } @else { (buttons(visit, standing)) }
         }
-        p.soft { (texts.missed) }
-        form method="post" action=(visit.path("/code")) { button.second { (texts.again) } }
+        p.soft { (texts.get("code-missed")) }
+        form method="post" action=(visit.path("/code")) { button.second { (texts.get("code-again")) } }
     }
 }
 
-/// A form that gives the same answer once more, with the code that was typed.
-pub(super) fn again(visit: &Visit, below: &str, code: &str, is_sure: bool, button: &str) -> Markup {
+/// The buttons that answer the mail, for a form whose action is `/accept`.
+pub(super) fn buttons(visit: &Visit, standing: Standing) -> Markup {
+    let accept = match standing {
+        Standing::Accepted => "code-read",
+        Standing::Late => "code-ask",
+        _ => "code-accept",
+    };
+    html! {
+        div {
+            button { (visit.say(accept)) }
+            @if standing == Standing::Open { button.second formaction=(visit.path("/refuse")) { (visit.say("code-decline")) } }
+        }
+    }
+}
+
+pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
+    html! { @for (name, value) in fields { @if !value.is_empty() { input type="hidden" name=(name) value=(value); } } }
+}
+
+/// A form that gives the same answer once more, with what was typed.
+pub(super) fn again(visit: &Visit, below: &str, fields: &[(&str, &str)]) -> Markup {
     html! {
         form method="post" action=(visit.path(below)) {
-            input type="hidden" name="code" value=(code);
-            @if is_sure { input type="hidden" name="sure" value="yes"; }
-            button { (button) }
-            a.button.second href=(visit.path("")) { (visit.reader.texts.faults.back) }
+            (hidden(fields))
+            button { (visit.say("fault-try-again")) }
+            a.button.second href=(visit.path("")) { (visit.say("fault-back")) }
         }
     }
 }

@@ -6,7 +6,9 @@
 //! |---|---|
 //! | `GET /m/LINK` | says who writes, until when, and what accepting means; changes nothing |
 //! | `POST /m/LINK/code` | mails a code to the recipient |
-//! | `POST /m/LINK/accept`, `/refuse` | with the code: signs for the recipient |
+//! | `POST /m/LINK/accept`, `/refuse` | with the code, and the mail's second factor: signs for the recipient |
+//! | `GET /oidc/callback` | ends a login with OpenID Connect; signs nothing |
+//! | `GET /m/LINK/certificate` | the recipient's copy of the delivery certificate |
 //! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; below it its text, its attachments and the whole as a file |
 //! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends the hour |
 //! | `GET /verify` | the verification page, which checks certificates in the browser |
@@ -19,11 +21,14 @@
 //!   What senders wrote is text, or was made harmless (`opened::html`).
 
 mod answer;
+mod certificate;
 mod code_mail;
 mod codes;
 mod connection;
+mod factor;
 mod fraud;
 mod guard;
+mod login;
 mod look;
 mod opened;
 mod outside;
@@ -33,7 +38,6 @@ mod recipient;
 mod sessions;
 #[cfg(test)]
 mod tests;
-mod texts;
 mod verify;
 mod visit;
 
@@ -103,6 +107,8 @@ fn router(pickup: Arc<Pickup>) -> Router {
         .route("/m/{link}/mail/sealed", get(fraud::sealed_mail))
         .route("/m/{link}/deliver", get(look::back).post(read::deliver))
         .route("/m/{link}/leave", get(look::back).post(read::leave))
+        .route("/m/{link}/certificate", get(certificate::show))
+        .route(login::CALLBACK, get(login::callback))
         .route("/verify", get(verify::show));
     // A proxy may pass the path of the public address on, or take it off.
     let router = if pickup.base.is_empty() { pages } else { pages.clone().nest(&pickup.base, pages) };

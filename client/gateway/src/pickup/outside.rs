@@ -50,6 +50,14 @@ pub(super) trait Outside: Send + Sync {
         mail: &'a SealedMail,
     ) -> BoxFuture<'a, Result<Option<Outcome>, Unanswered>>;
 
+    /// The proof of this mail's verdict.
+    fn prove<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, Unanswered>>;
+
     /// The proof that the sender of this mail locked something else than it signed.
     fn prove_fraud<'a>(
         &'a self,
@@ -85,6 +93,18 @@ impl Outside for Arc<Gateway> {
             };
             metrics::cluster_answered(began.elapsed());
             Ok(outcome)
+        })
+    }
+
+    fn prove<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, Unanswered>> {
+        Box::pin(async move {
+            let client = &self.clusters.get(cluster).map_err(Unanswered::Configuration)?.client;
+            Ok(Box::pin(client.proof(identity, mail, client::Disclosure::Content)).await?.0)
         })
     }
 

@@ -1,6 +1,5 @@
 //! How all pages look, and what a browser may do with them.
 
-use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 use axum::http::StatusCode;
@@ -12,20 +11,21 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use super::opened::render::Document;
-use super::texts::Texts;
 use super::visit::{Reader, Visit};
-use crate::i18n::Language;
+use crate::i18n::Texts;
 
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");
 
 /// What a page may do: show itself and the mail's pictures, send its own forms, and have the mail's text in a frame.
-pub(super) static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
-    let style = STANDARD.encode(Sha256::digest(STYLE));
+pub(super) static POLICY: LazyLock<HeaderValue> = LazyLock::new(|| page_policy(STYLE));
+
+fn page_policy(style: &str) -> HeaderValue {
+    let style = STANDARD.encode(Sha256::digest(style));
     policy(&format!(
         "style-src 'sha256-{style}'; img-src data:; form-action 'self'; frame-src 'self'; frame-ancestors 'none'"
     ))
-});
+}
 
 /// What the mail's own text may do: show itself and its own pictures. It is a stranger to all other pages, also when it is opened alone.
 pub(super) static TEXT_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
@@ -52,46 +52,69 @@ pub(super) fn page(
 }
 
 /// A page that says what is wrong and what to do, of no mail in particular.
-pub(super) fn fault(reader: &Reader, status: StatusCode, [title, text]: [&str; 2]) -> Response {
-    document(reader, status, title, "", &html! { h1 { (title) } p { (text) } })
+pub(super) fn fault(reader: &Reader, status: StatusCode, id: &str) -> Response {
+    let title = reader.texts.get(&format!("{id}-title"));
+    document(reader, status, &title, "", &html! { h1 { (title) } p { (reader.texts.get(id)) } })
 }
 
 /// The same for a fault of this service, which its operators find in the log.
 pub(super) fn failure(reader: &Reader, error: &anyhow::Error) -> Response {
     tracing::error!(error = format!("{error:#}"), "a page could not be made");
-    fault(reader, StatusCode::INTERNAL_SERVER_ERROR, reader.texts.faults.ours)
+    fault(reader, StatusCode::INTERNAL_SERVER_ERROR, "fault-ours")
 }
 
 fn document(reader: &Reader, status: StatusCode, title: &str, address: &str, content: &Markup) -> Response {
-    let texts = reader.texts;
+    let (texts, brand, heading) = (&reader.texts, &reader.brand, reader.brand.heading());
+    let (color, ink) = (brand.css_color(), brand.css_text_color());
+    // The colour may be any, so it only fills. Links and outlines keep colours that are legible on both backgrounds.
+    let style = format!(
+        "{STYLE}main{{border-top:.4rem solid {color}}}\
+         button:not(.second,.final),.button:not(.second){{background:{color};color:{ink};border-color:{color}}}\
+         @media(prefers-color-scheme:dark){{button:not(.second,.final),.button:not(.second){{border-color:var(--ink)}}}}"
+    );
     let page = html! {
         (DOCTYPE)
-        html lang=(reader.language.code()) {
+        html lang=(texts.code()) {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) }
-                style { (PreEscaped(STYLE)) }
+                style { (PreEscaped(&style)) }
             }
             body {
-                main { (content) }
+                main {
+                    p.brand {
+                        @if let Some(logo) = &heading.logo {
+                            img src={ "data:" (logo.media_type()) ";base64," (STANDARD.encode(logo.bytes())) } alt="";
+                        }
+                        (heading.name)
+                    }
+                    (content)
+                }
                 footer {
-                    nav aria-label=(texts.languages) {
-                        @for language in Language::ALL {
-                            @let (code, name) = (language.code(), Texts::of(language).name);
-                            @if language == reader.language {
+                    nav aria-label=(texts.get("label-languages")) {
+                        @for language in reader.languages.iter() {
+                            @let (code, name) = (language.code(), language.get("language-name"));
+                            @if code == texts.code() {
                                 b lang=(code) aria-current="true" { (name) }
                             } @else {
                                 a href={ (address) "?lang=" (code) } lang=(code) hreflang=(code) { (name) }
                             }
                         }
                     }
-                    span { (texts.footer) }
+                    p { (texts.format("label-provider", &[("provider", &brand.provider.name)])) }
+                    p {
+                        (texts.get("label-help")) ": "
+                        @if let Some(url) = brand.help_url() { a href=(url) { (brand.help) } } @else { (brand.help) }
+                        @for (label, url) in brand.links(texts) { " · " a href=(url) { (label) } }
+                    }
                 }
             }
         }
     };
-    respond(reader, status, page)
+    let mut response = respond(reader, status, page);
+    response.headers_mut().insert("content-security-policy", page_policy(&style));
+    response
 }
 
 /// The mail's sanitized text as a document of its own.
@@ -121,19 +144,16 @@ fn respond(reader: &Reader, status: StatusCode, page: Markup) -> Response {
     let mut response = (status, page.into_string()).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
-    headers.insert(CONTENT_LANGUAGE, HeaderValue::from_static(reader.language.code()));
+    headers.extend(HeaderValue::try_from(reader.texts.code()).ok().map(|code| (CONTENT_LANGUAGE, code)));
     response
 }
 
 /// A size for people: `640 kB`, `1.2 MB`.
-pub(super) fn size(bytes: u64, language: Language) -> String {
-    let mut size = String::new();
-    let tenths = bytes / 100_000;
-    let point = if language == Language::English { '.' } else { ',' };
-    let written = match tenths {
-        0..10 => write!(size, "{} kB", bytes.div_ceil(1000)),
-        10..100 => write!(size, "{}{point}{} MB", tenths / 10, tenths % 10),
-        _ => write!(size, "{} MB", tenths / 10),
-    };
-    written.map_or_else(|_| String::new(), |()| size)
+pub(super) fn size(bytes: u64, texts: &Texts) -> String {
+    let (tenths, point) = (bytes / 100_000, if texts.code() == "en" { '.' } else { ',' });
+    match tenths {
+        0..10 => format!("{} kB", bytes.div_ceil(1000)),
+        10..100 => format!("{}{point}{} MB", tenths / 10, tenths % 10),
+        _ => format!("{} MB", tenths / 10),
+    }
 }

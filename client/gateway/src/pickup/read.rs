@@ -15,9 +15,8 @@ use tokio::task::spawn_blocking;
 use super::opened::render::{Body as Text, Rendered};
 use super::opened::{Attachment, Omission, Outline, Role, names};
 use super::recipient::{self, Unopened};
-use super::texts::fill;
-use super::visit::{Standing, Visit, no_mail};
-use super::{fraud, page, sessions};
+use super::visit::{Visit, no_mail};
+use super::{certificate, fraud, page, sessions};
 use crate::mime;
 
 /// How much of a file is sent in one go.
@@ -56,7 +55,7 @@ pub(super) async fn leave(visit: Visit) -> Response {
     if let Err(error) = ended {
         return page::failure(&visit.reader, &error.into());
     }
-    let mut response = note(&visit, StatusCode::OK, visit.reader.texts.read.left, &html! {});
+    let mut response = note(&visit, StatusCode::OK, "read-left", &html! {});
     let cookie = sessions::cookie(None, &visit.root(), visit.pickup.is_https());
     if let Ok(cookie) = HeaderValue::try_from(cookie) {
         response.headers_mut().insert(SET_COOKIE, cookie);
@@ -78,13 +77,11 @@ impl<E: Into<anyhow::Error>> From<E> for Closed {
 }
 
 pub(super) fn answer(visit: &Visit, result: Result<Response, Closed>) -> Response {
-    let faults = &visit.reader.texts.faults;
     match result {
         Ok(response) => response,
         Err(Closed::Stranger) => {
-            let code = &visit.reader.texts.code;
-            let form = html! { form method="post" action=(visit.path("/code")) { button { (code.send) } } };
-            note(visit, StatusCode::FORBIDDEN, faults.identify, &form)
+            let form = html! { form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } } };
+            note(visit, StatusCode::FORBIDDEN, "fault-identify", &form)
         }
         Err(Closed::Mail(Unopened::Gone)) => no_mail(&visit.reader),
         Err(Closed::Mail(Unopened::Fraud)) => {
@@ -92,23 +89,21 @@ pub(super) fn answer(visit: &Visit, result: Result<Response, Closed>) -> Respons
                 exchange = visit.delivery.exchange,
                 "a sender locked something else than it signed"
             );
-            note(visit, StatusCode::OK, faults.fraud, &fraud::keep(visit))
+            note(visit, StatusCode::OK, "fault-fraud", &fraud::keep(visit))
         }
         Err(Closed::Mail(Unopened::Other(error))) => page::failure(&visit.reader, &error),
     }
 }
 
 /// A page that says one thing.
-fn note(visit: &Visit, status: StatusCode, [title, text]: [&str; 2], more: &Markup) -> Response {
-    let facts =
-        [("sender", visit.delivery.sender.as_str()), ("recipient", visit.delivery.recipient.as_str())];
-    let content = html! { h1 { (title) } p { (fill(text, &facts)) } (more) };
-    page::page(visit, status, title, "", &content)
+pub(super) fn note(visit: &Visit, status: StatusCode, id: &str, more: &Markup) -> Response {
+    let title = visit.say(&format!("{id}-title"));
+    page::page(visit, status, &title, "", &html! { h1 { (title) } p { (visit.say(id)) } (more) })
 }
 
 /// The opened mail, for whoever has typed a code.
 pub(super) async fn open(visit: &Visit) -> Result<Spool, Closed> {
-    if visit.standing().await? != Standing::Accepted || !visit.has_session().await? {
+    if !visit.may_read().await? {
         return Err(Closed::Stranger);
     }
     recipient::open(&visit.pickup, &visit.delivery).await.map_err(Closed::Mail)
@@ -119,20 +114,21 @@ async fn with_outline<T: Send + 'static>(
     visit: &Visit,
     work: impl FnOnce(Outline) -> T + Send + 'static,
 ) -> Result<Option<T>, Closed> {
-    let (mail, texts) = (open(visit).await?, visit.reader.texts);
-    Ok(spawn_blocking(move || Outline::read(mail, texts).map(|outline| outline.map(work))).await??)
+    let (mail, texts) = (open(visit).await?, visit.reader.texts.clone());
+    Ok(spawn_blocking(move || Outline::read(mail, &texts).map(|outline| outline.map(work))).await??)
 }
 
 async fn whole_page(visit: &Visit) -> Result<Response, Closed> {
-    let texts = visit.reader.texts;
-    let Some((rendered, outline)) = with_outline(visit, |outline| (outline.page(texts), outline)).await?
+    let (texts, moved, no_subject) =
+        (&visit.reader.texts, visit.reader.texts.clone(), visit.say("read-no-subject"));
+    let Some((rendered, outline)) =
+        with_outline(visit, move |outline| (outline.page(&moved), outline)).await?
     else {
-        let content =
-            html! { h1 { (texts.read.no_subject) } p.note { (texts.read.unreadable) } (keep(visit)) };
-        return Ok(page::page(visit, StatusCode::OK, texts.read.no_subject, "/mail", &content));
+        let content = html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (keep(visit)) };
+        return Ok(page::page(visit, StatusCode::OK, &no_subject, "/mail", &content));
     };
     let subject = &outline.heading.subject;
-    let subject = if subject.is_empty() { texts.read.no_subject } else { subject };
+    let subject = if subject.is_empty() { &no_subject } else { subject };
     let content = html! {
         h1 dir=[(!subject.is_ascii()).then_some("auto")] { (subject) }
         (outline.heading.render(texts))
@@ -146,16 +142,18 @@ async fn whole_page(visit: &Visit) -> Result<Response, Closed> {
 }
 
 fn body(visit: &Visit, outline: &Outline, rendered: &Rendered) -> Markup {
-    let (texts, address) = (&visit.reader.texts.read, visit.path("/mail/text"));
+    let address = visit.path("/mail/text");
     // Then there may be text that the page could not get at.
     let is_closed =
         [Omission::Encrypted, Omission::Wrapper].iter().any(|kind| rendered.omissions.contains(kind));
     match &rendered.body {
-        Text::Empty => html! { @if outline.events.is_empty() && !is_closed { p.soft { (texts.empty) } } },
+        Text::Empty => {
+            html! { @if outline.events.is_empty() && !is_closed { p.soft { (visit.say("read-empty")) } } }
+        }
         Text::Framed => html! {
-            iframe src=(address) title=(texts.text) sandbox="allow-popups allow-popups-to-escape-sandbox" {}
-            p.soft { a href=(address) target="_blank" { (texts.alone) } }
-            @if !rendered.links.is_empty() { p.soft { (texts.links) " " (rendered.links.join(", ")) } }
+            iframe src=(address) title=(visit.say("read-text")) sandbox="allow-popups allow-popups-to-escape-sandbox" {}
+            p.soft { a href=(address) target="_blank" { (visit.say("read-alone")) } }
+            @if !rendered.links.is_empty() { p.soft { (visit.say("read-links")) " " (rendered.links.join(", ")) } }
         },
         Text::Inline(text) => html! { div.text { (text) } },
     }
@@ -163,29 +161,27 @@ fn body(visit: &Visit, outline: &Outline, rendered: &Rendered) -> Markup {
 
 /// What the page leaves out, with the download that has it all.
 fn omissions(visit: &Visit, rendered: &Rendered) -> Markup {
-    let texts = &visit.reader.texts.read;
     let text = |omission: &Omission| match omission {
-        Omission::Encrypted => texts.encrypted,
-        Omission::Wrapper => texts.wrapper,
-        Omission::Truncated => texts.cut,
-        Omission::Styles => texts.styles,
-        Omission::RemotePictures => texts.remote_pictures,
-        Omission::Pictures => texts.pictures,
-        Omission::Embedded => texts.embedded,
+        Omission::Encrypted => visit.say("read-encrypted"),
+        Omission::Wrapper => visit.say("read-wrapper"),
+        Omission::Truncated => visit.say("read-cut"),
+        Omission::Styles => visit.say("read-styles"),
+        Omission::RemotePictures => visit.say("read-remote-pictures"),
+        Omission::Pictures => visit.say("read-pictures"),
+        Omission::Embedded => visit.say("read-embedded"),
     };
     html! {
         @if !rendered.omissions.is_empty() {
             div.note {
-                p { b { (texts.incomplete) } }
+                p { b { (visit.say("read-incomplete")) } }
                 ul { @for omission in &rendered.omissions { li { (text(omission)) } } }
-                p { a href=(visit.path("/mail/whole")) download { (texts.whole) } }
+                p { a href=(visit.path("/mail/whole")) download { (visit.say("read-whole")) } }
             }
         }
     }
 }
 
 fn files(visit: &Visit, files: &[Attachment], rendered: &Rendered) -> Markup {
-    let texts = &visit.reader.texts.read;
     let (mut attachments, mut pictures, mut sources) = (Vec::new(), Vec::new(), Vec::new());
     for (index, file) in files.iter().enumerate() {
         let address = visit.path(&format!("/mail/files/{}", index + 1));
@@ -196,15 +192,15 @@ fn files(visit: &Visit, files: &[Attachment], rendered: &Rendered) -> Markup {
             // A style sheet can hide a picture, so those in the text are offered too.
             pictures.push(link);
         } else {
-            attachments.push(html! { (link) span.soft { (page::size(file.size(), visit.reader.language)) } });
+            attachments.push(html! { (link) span.soft { (page::size(file.size(), &visit.reader.texts)) } });
         }
     }
     html! {
         @if !attachments.is_empty() {
-            h2 { (texts.files) }
+            h2 { (visit.say("read-files")) }
             ul.files { @for attachment in attachments { li { (attachment) } } }
         }
-        @for (label, links) in [(texts.text_pictures, pictures), (texts.sources, sources)] {
+        @for (label, links) in [(visit.say("read-text-pictures"), pictures), (visit.say("read-sources"), sources)] {
             @if !links.is_empty() {
                 p.soft {
                     (label)
@@ -217,26 +213,26 @@ fn files(visit: &Visit, files: &[Attachment], rendered: &Rendered) -> Markup {
 
 /// What can be done with the mail.
 fn keep(visit: &Visit) -> Markup {
-    let texts = &visit.reader.texts.read;
     html! {
-        h2 { (texts.keep) }
+        h2 { (visit.say("read-keep")) }
         form method="post" action=(visit.path("/deliver")) {
-            button { (texts.deliver) }
-            p.soft { (fill(texts.deliver_help, &[("recipient", visit.delivery.recipient.as_str())])) }
+            button { (visit.say("read-deliver")) }
+            p.soft { (visit.say("read-deliver-help")) }
         }
-        a.button.second href=(visit.path("/mail/whole")) download { (texts.whole) }
-        p.soft { (texts.whole_help) }
+        a.button.second href=(visit.path("/mail/whole")) download { (visit.say("read-whole")) }
+        p.soft { (visit.say("read-whole-help")) }
+        (certificate::link(visit))
         form method="post" action=(visit.path("/leave")) {
-            button.second { (texts.leave) }
-            p.soft { (texts.leave_help) }
+            button.second { (visit.say("read-leave")) }
+            p.soft { (visit.say("read-leave-help")) }
         }
     }
 }
 
 async fn framed(visit: &Visit) -> Result<Response, Closed> {
-    let texts = visit.reader.texts;
-    Ok(match with_outline(visit, |outline| outline.frame(texts)).await? {
-        Some(document) => page::text(&visit.reader, texts.read.text, &document),
+    let texts = visit.reader.texts.clone();
+    Ok(match with_outline(visit, move |outline| outline.frame(&texts)).await? {
+        Some(document) => page::text(&visit.reader, &visit.say("read-text"), &document),
         None => no_mail(&visit.reader),
     })
 }
@@ -265,20 +261,16 @@ async fn attachment(visit: &Visit, number: &str) -> Result<Response, Closed> {
 }
 
 async fn send(visit: &Visit) -> Result<Response, Closed> {
-    let (mail, texts) = (open(visit).await?, &visit.reader.texts.read);
-    let (status, message) = match visit
-        .pickup
-        .outside
-        .send(visit.opened_mail_route().await?, &visit.delivery.recipient, mail)
-        .await
-    {
-        Ok(()) => (StatusCode::OK, texts.delivered),
-        Err(error) => {
-            tracing::warn!(%error, "an opened mail could not be sent to its recipient's mailbox");
-            (StatusCode::SERVICE_UNAVAILABLE, texts.undelivered)
-        }
-    };
-    let back = html! { a.button href=(visit.path("/mail")) { (texts.to_mail) } };
+    let mail = open(visit).await?;
+    let (status, message) =
+        match visit.pickup.outside.send(visit.opened_mail_route(), &visit.delivery.recipient, mail).await {
+            Ok(()) => (StatusCode::OK, "read-delivered"),
+            Err(error) => {
+                tracing::warn!(%error, "an opened mail could not be sent to its recipient's mailbox");
+                (StatusCode::SERVICE_UNAVAILABLE, "read-undelivered")
+            }
+        };
+    let back = html! { a.button href=(visit.path("/mail")) { (visit.say("read-to-mail")) } };
     Ok(note(visit, status, message, &back))
 }
 

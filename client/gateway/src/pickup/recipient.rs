@@ -4,6 +4,7 @@
 //!
 //! Under CMP1 the recipient gets an identity for this one mail, certified for his address by the pick-up authority. Under CMP2 he is a
 //! customer, and has one, or got one when the mail was sealed. After the deadline nothing is signed any more, and the cluster is only asked.
+//! A mail with a second factor has had its key since it was sealed, and gets the certificate for it once the factor has passed.
 //!
 //! # Guarantees
 //!
@@ -15,10 +16,10 @@ use std::io::{BufWriter, Seek as _};
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use fairpost::authentication::Authentication;
 use fairpost::client::{self, Reason};
-
 use fairpost::spool::Spool;
-use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Timestamp, Verdict, ca};
+use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Verdict, ca};
 use fairpost_proto::sealed;
 use fairpost_proto::threshold::Token;
 use tokio::task::spawn_blocking;
@@ -68,19 +69,25 @@ pub(super) async fn answer(
     pickup: Arc<Pickup>,
     delivery: Delivery,
     request: Request,
+    authentication: Authentication,
 ) -> anyhow::Result<Answered> {
     // A task of its own: it goes on if the browser does not wait.
-    tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request)).await }).await?
+    tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, authentication)).await }).await?
 }
 
-async fn decide(pickup: &Pickup, delivery: &Delivery, request: Request) -> anyhow::Result<Answered> {
+async fn decide(
+    pickup: &Pickup,
+    delivery: &Delivery,
+    request: Request,
+    authentication: Authentication,
+) -> anyhow::Result<Answered> {
     let now = fairpost::now();
     let Some(part) = pickup.gateway.store.files().read(&delivery.sealed_file()).await? else {
         return Ok(Answered::Gone);
     };
     let mail = spawn_blocking(|| SealedMail::read(part)).await?.context("a stored sealed mail")?;
     let request = if now >= delivery.expires { Request::Ask } else { request };
-    let Some(identity) = identity(pickup, delivery, &mail, now).await? else {
+    let Some(identity) = identity(pickup, delivery, &mail, Some(authentication)).await? else {
         return Ok(Answered::ForeignKey);
     };
     let outcome = match pickup.outside.request(&delivery.cluster, request, &identity, &mail).await {
@@ -132,38 +139,49 @@ async fn undecided(pickup: &Pickup, delivery: &Delivery, answered: Answered) -> 
     Ok(answered)
 }
 
-/// The identity with which this mail is answered and opened; none if it is sealed for a key that is not here.
+/// The identity with which this mail is answered and opened; none if it is sealed for a key that is not here. One that
+/// has no certificate yet gets it only with an `authentication`.
 async fn identity(
     pickup: &Pickup,
     delivery: &Delivery,
     mail: &SealedMail,
-    now: Timestamp,
+    authentication: Option<Authentication>,
 ) -> anyhow::Result<Option<Arc<Identity>>> {
-    let gateway = &pickup.gateway;
-    let kept = match (&delivery.identity, mail.terms().recipient.key) {
-        (Some(kept), _) => kept.clone(),
-        (None, Some(key)) => return gateway.customers.with_key(&delivery.recipient, key).await,
-        (None, None) => {
-            let (authority, address) = (pickup.settings.authority.clone(), delivery.recipient.clone());
-            let until = delivery.expires.plus(CERTIFICATE_MARGIN);
-            let days = until.millis().saturating_sub(now.millis()).div_ceil(DAY * 1000);
-            let days = u32::try_from(days).unwrap_or(u32::MAX);
-            let made = spawn_blocking(move || {
-                let mut identity = Identity::generate(address);
-                let key = identity.verifying_key();
-                let certificate = ca::issue_for_key(&authority, identity.address(), &key, days, now)
-                    .with_context(|| format!("the pick-up authority in {}", authority.display()))?;
-                identity.install(&certificate, now)?;
-                Ok::<_, anyhow::Error>(identity)
-            });
-            let encrypted = gateway.vault.encrypt(made.await??.to_secret_text()?.as_bytes())?;
-            let standing = gateway.store.keep_identity(&delivery.link, &encrypted).await?;
-            standing.context("the delivery was removed meanwhile")?
-        }
+    let (gateway, now) = (&pickup.gateway, fairpost::now());
+    let decrypt = |encrypted: &[u8]| {
+        let text = gateway.vault.decrypt(encrypted).context("a recipient's identity")?;
+        anyhow::Ok(Identity::from_secret_text(std::str::from_utf8(&text).context("a recipient's identity")?)?)
     };
-    let text = gateway.vault.decrypt(&kept).context("a recipient's identity")?;
-    let text = std::str::from_utf8(&text).context("a recipient's identity")?;
-    Ok(Some(Arc::new(Identity::from_secret_text(text)?)))
+    let mut identity = match (&delivery.identity, mail.terms().recipient.key) {
+        (Some(kept), _) => decrypt(kept)?,
+        (None, Some(key)) => return gateway.customers.with_key(&delivery.recipient, key).await,
+        (None, None) => Identity::generate(delivery.recipient.clone()),
+    };
+    if identity.chain().is_ok() {
+        return Ok(Some(Arc::new(identity)));
+    }
+    let Some(authentication) = authentication else { return Ok(None) };
+    let (authority, until) = (pickup.settings.authority.clone(), delivery.expires.plus(CERTIFICATE_MARGIN));
+    let days =
+        u32::try_from(until.millis().saturating_sub(now.millis()).div_ceil(DAY * 1000)).unwrap_or(u32::MAX);
+    let certified = spawn_blocking(move || {
+        let key = identity.verifying_key();
+        let certificate =
+            ca::issue_authenticated(&authority, identity.address(), &key, &authentication, days, now)
+                .with_context(|| format!("the pick-up authority in {}", authority.display()))?;
+        identity.install(&certificate, now)?;
+        anyhow::Ok(identity)
+    });
+    let encrypted = gateway.vault.encrypt(certified.await??.to_secret_text()?.as_bytes())?;
+    let standing =
+        gateway.store.keep_identity(&delivery.link, delivery.identity.as_deref(), &encrypted).await?;
+    Ok(Some(Arc::new(decrypt(&standing.context("the delivery was removed meanwhile")?)?)))
+}
+
+/// The proof of the verdict on a mail that was answered here.
+pub(super) async fn prove(pickup: &Pickup, delivery: &Delivery) -> anyhow::Result<Proof> {
+    let (mail, identity) = accepted(pickup, delivery).await?;
+    Ok(pickup.outside.prove(&delivery.cluster, &identity, &mail).await?)
 }
 
 /// The sealed mail, and the identity with which it was accepted.
@@ -171,7 +189,7 @@ async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, A
     let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(Unopened::Gone)?;
     let mail = spawn_blocking(|| SealedMail::read(part)).await.context("reading a sealed mail")?;
     let mail = mail.context("a stored sealed mail")?;
-    let identity = identity(pickup, delivery, &mail, fairpost::now()).await?;
+    let identity = identity(pickup, delivery, &mail, None).await?;
     Ok((mail, identity.ok_or(Unopened::Gone)?))
 }
 

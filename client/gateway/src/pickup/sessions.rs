@@ -7,7 +7,7 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
-use super::texts::HOUR;
+use super::codes::HOUR;
 use crate::store::{self, Store};
 
 /// The cookie's name.

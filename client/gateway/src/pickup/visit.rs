@@ -7,37 +7,46 @@ use axum::http::header::{ACCEPT_LANGUAGE, COOKIE, HeaderMap, HeaderName};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use fairpost::{Protocol, Timestamp, Verdict};
+use fairpost::{Address, Protocol, Timestamp, Verdict};
 
 use super::outside::Route;
-use super::texts::Texts;
 use super::{Pickup, page, sessions};
-use crate::i18n::Language;
-use crate::model::Delivery;
-use crate::model::{Mail, Stage};
+use crate::brand::Brand;
+use crate::i18n::{Catalog, Texts};
+use crate::model::{Delivery, Factor, Mail, Stage};
 use crate::smtp::ReturnPath;
 
 /// Somebody who reads a page.
 #[derive(Clone)]
 pub(super) struct Reader {
-    pub(super) language: Language,
-    pub(super) texts: &'static Texts,
+    pub(super) texts: Texts,
+    pub(super) languages: Catalog,
+    pub(super) brand: Arc<Brand>,
     /// Whether the language was chosen on a page: then it goes on to the next one.
     pub(super) has_chosen: bool,
 }
 
 impl Reader {
-    /// The language that was chosen, else the browser's, else the mail's, else that of the configuration.
-    pub(super) fn of(pickup: &Pickup, uri: &Uri, headers: &HeaderMap, mail: Option<&str>) -> Self {
-        let mut fields = uri.query().unwrap_or_default().split('&');
-        let chosen = fields.find_map(|field| Language::from_code(field.strip_prefix("lang=")?));
-        let browser = || Language::accepted(header(headers, &ACCEPT_LANGUAGE));
-        let default = || {
-            Language::from_code(mail.unwrap_or_default())
-                .or_else(|| Language::from_code(&pickup.gateway.config.language))
-        };
-        let language = chosen.or_else(browser).or_else(default).unwrap_or_default();
-        Self { language, texts: Texts::of(language), has_chosen: chosen.is_some() }
+    /// The language that was chosen, else the browser's, else the mail's, else that of the configuration. The brand is
+    /// that of the customer who sent the mail.
+    pub(super) fn of(
+        pickup: &Pickup,
+        uri: &Uri,
+        headers: &HeaderMap,
+        language: Option<&str>,
+        customer: Option<&Address>,
+    ) -> Self {
+        let (languages, mut fields) = (&pickup.gateway.texts, uri.query().unwrap_or_default().split('&'));
+        let chosen = fields.find_map(|field| languages.find(field.strip_prefix("lang=")?));
+        let wanted =
+            chosen.or_else(|| languages.accepted(header(headers, &ACCEPT_LANGUAGE))).map(Texts::code);
+        let (brand, texts) = pickup.gateway.presentation(customer, wanted.or(language).unwrap_or_default());
+        Self { texts, languages: languages.clone(), brand, has_chosen: chosen.is_some() }
+    }
+
+    pub(super) fn choose(&mut self, language: &str) {
+        self.has_chosen |= self.texts.code() != language;
+        self.texts = self.languages.get(language).in_zone(&self.brand.zone);
     }
 }
 
@@ -46,6 +55,8 @@ pub(super) struct Visit {
     pub(super) pickup: Arc<Pickup>,
     pub(super) reader: Reader,
     pub(super) delivery: Delivery,
+    /// The sender's side of the mail; none if it came from another provider.
+    pub(super) mail: Option<Mail>,
     pub(super) cookies: String,
     pub(super) now: Timestamp,
 }
@@ -67,7 +78,7 @@ impl Visit {
     /// The address of a page of this mail: `""` for the first one, `/mail` and the like.
     pub(super) fn path(&self, below: &str) -> String {
         let language = if self.reader.has_chosen {
-            format!("?lang={}", self.reader.language.code())
+            format!("?lang={}", self.reader.texts.code())
         } else {
             String::new()
         };
@@ -79,35 +90,55 @@ impl Visit {
         format!("{}/m/{}", self.pickup.base, self.delivery.link)
     }
 
-    /// Whether this browser may read the mail.
-    pub(super) async fn has_session(&self) -> anyhow::Result<bool> {
-        Ok(sessions::is_open(&self.pickup.gateway.store, &self.delivery.link, &self.cookies, self.now)
-            .await?)
+    /// Whether the mail was accepted, and this browser may read it.
+    pub(super) async fn may_read(&self) -> anyhow::Result<bool> {
+        let store = &self.pickup.gateway.store;
+        Ok(self.standing() == Standing::Accepted
+            && sessions::is_open(store, &self.delivery.link, &self.cookies, self.now).await?)
     }
 
-    /// The sender's side of the mail; none if it came from another provider.
-    pub(super) async fn mail(&self) -> anyhow::Result<Option<Mail>> {
-        Ok(self.pickup.gateway.store.mail_by_exchange(&self.delivery.exchange).await?)
+    pub(super) fn factor(&self) -> Option<&Factor> {
+        self.mail.as_ref()?.options.factor.as_ref()
+    }
+
+    /// A text, which may name sender, recipient and deadline.
+    pub(super) fn say(&self, id: &str) -> String {
+        let (texts, Delivery { sender, recipient, expires, .. }) = (&self.reader.texts, &self.delivery);
+        texts.format(
+            id,
+            &[
+                ("sender", sender.as_str()),
+                ("recipient", recipient.as_str()),
+                ("until", &texts.date(*expires)),
+            ],
+        )
+    }
+
+    /// The answer to one try too many.
+    pub(super) fn wait_until(&self, id: &str, until: Timestamp) -> (StatusCode, String) {
+        let texts = &self.reader.texts;
+        (StatusCode::TOO_MANY_REQUESTS, texts.format(id, &[("time", &texts.until(self.now, until))]))
     }
 
     /// Only a customer's mail may get the provider's signature: an outsider can write any name into `From`.
-    pub(super) async fn opened_mail_route(&self) -> anyhow::Result<Route> {
-        let route = if self.mail().await?.is_some() { Route::Signed } else { Route::Unsigned };
-        Ok(route(ReturnPath::OpenedMail))
+    pub(super) fn opened_mail_route(&self) -> Route {
+        if self.mail.is_some() {
+            Route::Signed(ReturnPath::Ignored)
+        } else {
+            Route::Unsigned(ReturnPath::Ignored)
+        }
     }
 
     /// How the mail stands, as far as this gateway knows. Nobody else is asked.
-    pub(super) async fn standing(&self) -> anyhow::Result<Standing> {
+    pub(super) fn standing(&self) -> Standing {
         let delivery = &self.delivery;
-        if let Some(verdict) = delivery.verdict.and_then(Verdict::from_code) {
-            return Ok(if verdict == Verdict::Released {
-                Standing::Accepted
-            } else {
-                Standing::Ended(verdict)
-            });
+        match delivery.verdict.and_then(Verdict::from_code) {
+            Some(Verdict::Released) => return Standing::Accepted,
+            Some(verdict) => return Standing::Ended(verdict),
+            None => {}
         }
         // A sender of this provider may have learnt more.
-        Ok(match self.mail().await?.map(|mail| mail.stage) {
+        match self.mail.as_ref().map(|mail| mail.stage) {
             Some(Stage::Accepted) => Standing::Accepted,
             Some(Stage::Refused) => Standing::Ended(Verdict::Refused),
             Some(Stage::Expired) => Standing::Ended(Verdict::Expired),
@@ -116,7 +147,30 @@ impl Visit {
             // Whoever has accepted a mail had an identity before.
             _ if delivery.identity.is_some() || delivery.protocol == Protocol::Cmp2 => Standing::Late,
             _ => Standing::Ended(Verdict::Expired),
-        })
+        }
+    }
+
+    /// None if the link leads to no mail.
+    pub(super) async fn open(
+        pickup: &Arc<Pickup>,
+        link: &str,
+        uri: &Uri,
+        headers: &HeaderMap,
+    ) -> anyhow::Result<Option<Self>> {
+        let store = &pickup.gateway.store;
+        let Some(delivery) = store.delivery(link).await? else { return Ok(None) };
+        let mail = store.mail_by_exchange(&delivery.exchange).await?;
+        let reader = Reader::of(
+            pickup,
+            uri,
+            headers,
+            Some(&delivery.language),
+            mail.as_ref().map(|mail| &mail.sender),
+        );
+        // Cookies of the parent domain come along, and may hold any bytes.
+        let cookies = headers.get_all(COOKIE).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let cookies = cookies.collect::<Vec<_>>().join(";");
+        Ok(Some(Self { pickup: pickup.clone(), reader, delivery, mail, cookies, now: fairpost::now() }))
     }
 }
 
@@ -124,37 +178,24 @@ impl FromRequestParts<Arc<Pickup>> for Visit {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, pickup: &Arc<Pickup>) -> Result<Self, Response> {
-        let nowhere = |parts: &Parts| no_mail(&Reader::of(pickup, &parts.uri, &parts.headers, None));
-        let Ok(values) = RawPathParams::from_request_parts(parts, pickup).await else {
-            return Err(nowhere(parts));
-        };
-        let link =
-            values.iter().find_map(|(name, value)| (name == "link").then_some(value)).unwrap_or_default();
-        let delivery = match pickup.gateway.store.delivery(link).await {
-            Ok(Some(delivery)) => delivery,
-            Ok(None) => return Err(nowhere(parts)),
-            Err(error) => {
-                let reader = Reader::of(pickup, &parts.uri, &parts.headers, None);
-                return Err(page::failure(&reader, &error.into()));
-            }
-        };
-        let reader = Reader::of(pickup, &parts.uri, &parts.headers, Some(&delivery.language));
-        // Cookies of the parent domain come along, and may hold any bytes.
-        let cookies =
-            parts.headers.get_all(COOKIE).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
-        let cookies = cookies.collect::<Vec<_>>().join(";");
-        Ok(Self { pickup: pickup.clone(), reader, delivery, cookies, now: fairpost::now() })
+        let values = RawPathParams::from_request_parts(parts, pickup).await.ok();
+        let link = values.iter().flatten().find_map(|(name, value)| (name == "link").then_some(value));
+        let stranger = || Reader::of(pickup, &parts.uri, &parts.headers, None, None);
+        match Self::open(pickup, link.unwrap_or_default(), &parts.uri, &parts.headers).await {
+            Ok(visit) => visit.ok_or_else(|| no_mail(&stranger())),
+            Err(error) => Err(page::failure(&stranger(), &error)),
+        }
     }
 }
 
 /// The answer to every link that leads to no mail, whether it was ever right or not.
 pub(super) fn no_mail(reader: &Reader) -> Response {
-    page::fault(reader, StatusCode::NOT_FOUND, reader.texts.faults.no_mail)
+    page::fault(reader, StatusCode::NOT_FOUND, "fault-no-mail")
 }
 
 /// The answer to every other address.
 pub(super) async fn nowhere(State(pickup): State<Arc<Pickup>>, uri: Uri, headers: HeaderMap) -> Response {
-    no_mail(&Reader::of(&pickup, &uri, &headers, None))
+    no_mail(&Reader::of(&pickup, &uri, &headers, None, None))
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {

@@ -1,14 +1,13 @@
 //! Sends a sealed mail to its recipient.
 
 use anyhow::Context as _;
-use fairpost::mail::Cover;
-use fairpost_proto::ids::ExchangeId;
 use tokio::task::spawn_blocking;
 
 use crate::Gateway;
-use crate::i18n::Language;
+use crate::i18n::Texts;
+use crate::message::Invitation;
 use crate::model::{Mail, Progress, Stage};
-use crate::smtp::{self, Error, ReturnPath, message_id, page};
+use crate::smtp::{Error, ReturnPath, message_id, page};
 
 /// Hands a sealed mail to Postfix, with a text around it that says what it is and where it opens. One that Postfix will never take is
 /// withdrawn, and its sender told why.
@@ -26,32 +25,35 @@ pub(super) async fn deliver(gateway: &Gateway, mail: Mail) -> anyhow::Result<Pro
     }
     let sealed =
         gateway.store.files().read(&mail.sealed_file()).await?.context("the sealed mail is missing")?;
-    let delivery = gateway.store.delivery_by_exchange(&mail.exchange).await?;
-    let page = delivery.and_then(|delivery| page(&gateway.config, &delivery.link));
-    let wording = smtp::wording(Language::from_code(&mail.language).unwrap_or_default(), page.as_deref());
-    let exchange = hex::decode(&mail.exchange).ok().and_then(|bytes| ExchangeId::from_slice(&bytes));
-    let exchange = exchange.context("the mail's exchange in the database")?;
-    let (id, domain) = (message_id(&gateway.config, &mail), gateway.config.domain.clone());
-    let (own, to) = (mail.id.clone(), mail.recipient.clone());
-    let from = ReturnPath::Invitation(own.clone()).address(&gateway.config);
-    let packing = spawn_blocking(move || {
-        let cover = Cover {
-            from: &mail.sender,
-            to: &mail.recipient,
-            expires: mail.expires,
-            exchange,
-            protocol: mail.protocol,
-            message_id: &id,
-            date: mail.created,
-        };
-        smtp::pack(&wording, &domain, &cover, &[], sealed)
-    });
-    match gateway.relay.send(Some(&from), &to, packing.await??).await {
+    let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let message = invitation(gateway, &mail, &texts).await?.message(sealed);
+    let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
+    let from = ReturnPath::Invitation(mail.id.clone()).address(&gateway.config);
+    match gateway.relay.send(Some(&from), &mail.recipient, written).await {
         Ok(()) => Ok(Progress::Reached { stage: Stage::Sent, at: None }),
         Err(Error::Permanent(words)) => {
-            gateway.store.mark_undeliverable(&own, &words).await?;
+            gateway.store.mark_undeliverable(&mail.id, &words).await?;
             Ok(Progress::Done)
         }
         Err(error) => Err(error.into()),
     }
+}
+
+pub(super) async fn invitation<'i>(
+    gateway: &'i Gateway,
+    mail: &'i Mail,
+    texts: &'i Texts,
+) -> anyhow::Result<Invitation<'i>> {
+    let (config, delivery) = (&gateway.config, gateway.store.delivery_by_exchange(&mail.exchange).await?);
+    Ok(Invitation {
+        config,
+        texts,
+        sender: &mail.sender,
+        recipient: &mail.recipient,
+        options: &mail.options,
+        created: mail.created,
+        expires: mail.expires,
+        page: delivery.and_then(|delivery| page(config, &delivery.link)),
+        id: message_id(config, mail),
+    })
 }

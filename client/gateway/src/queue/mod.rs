@@ -3,10 +3,12 @@
 //! | task | what it does |
 //! |---|---|
 //! | `deliver` | hands the invitation to Postfix |
+//! | `post` | takes the proof of posting |
+//! | `remind` | reminds the recipient, unless the cluster has a verdict |
 //! | `poll` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail ends |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
 //! | `notify` | tells the sender of a stage or a report, in the thread of her mail |
-//! | `cleanup` | each hour: encrypts what an earlier version stored, and removes what is past retention |
+//! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
 //! Events for programs go to [`webhooks`](crate::webhooks).
 //!
@@ -17,11 +19,12 @@
 //! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
 //! - A mail's end rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
 
-mod certificate;
 pub mod cleanup;
 mod deliver;
 mod notify;
 mod poll;
+mod post;
+mod remind;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -147,6 +150,9 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
     let Some(mail) = mail else { return Ok(Progress::Done) };
     match task {
         Task::Deliver { .. } => deliver::deliver(gateway, mail).await,
+        Task::Post { .. } => post::post(gateway, mail).await,
+        Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
+        Task::NotifyPosted { .. } => notify::posted(gateway, mail).await,
         Task::Follow { .. } => poll::poll(gateway, mail).await,
         Task::Withdraw { .. } => withdraw::withdraw(gateway, mail).await,
         Task::Notify { stage, .. } => notify::stage(gateway, mail, *stage).await,

@@ -8,11 +8,10 @@ use anyhow::Context as _;
 use fairpost::client::Disclosure;
 use fairpost::{Identity, Protocol, SealedMail, Verdict};
 
-use super::certificate;
 use super::schedule::{self, Pace};
 use crate::clusters::Cluster;
-use crate::model::{Delivery, Mail, Progress, Stage};
-use crate::{Gateway, metrics};
+use crate::model::{Delivery, Mail, Progress, Stage, Task};
+use crate::{Gateway, evidence, metrics};
 
 /// Asks the mail's cluster, and brings the mail to its end if there is a verdict.
 ///
@@ -71,16 +70,18 @@ impl<'g> Question<'g> {
         let (proof, report) = Box::pin(cluster.client.proof(identity, header, Disclosure::Content)).await?;
         let files = gateway.store.files();
         files.put(&mail.proof_file(), proof.to_bytes()).await?;
-        let sealed = files.read(&mail.sealed_file()).await?;
-        // It may have bounced since this began.
-        let detail = gateway.store.mail(&mail.id).await?.map_or_else(String::new, |mail| mail.detail);
-        let ended = Mail { stage: stage(report.verdict, &detail), ..mail.clone() };
-        match certificate::write(gateway, &ended, proof, sealed).await? {
-            Ok(certificate) => {
-                files.put(&mail.certificate_file(), certificate).await?;
-            }
-            // The proof is what counts, and the sender is waiting.
-            Err(error) => tracing::error!(mail = mail.id, %error, "there is no certificate.pdf"),
+        // It may have bounced, or got its proof of posting, since this began.
+        let current = gateway.store.mail(&mail.id).await?.unwrap_or_else(|| mail.clone());
+        if current.posted.is_none()
+            && gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?
+            && let Err(error) = evidence::take_posting(gateway, mail, cluster, identity, header).await
+        {
+            tracing::warn!(mail = mail.id, "the certificate lacks the proof of posting: {error:#}");
+        }
+        let ended = Mail { stage: stage(report.verdict, &current.detail), ..current };
+        // The verdict is not held back for a seal. The notification tries again until there is one.
+        if let Err(error) = evidence::store_certificates(gateway, &ended).await {
+            tracing::warn!(mail = mail.id, "the certificate is delayed: {error:#}");
         }
         if files.are_far() {
             files.remove(&mail.header_file()).await?;

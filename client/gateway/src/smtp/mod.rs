@@ -7,7 +7,6 @@
 //! - No address and no text adds a command or a line (`connection`).
 
 mod connection;
-mod cover;
 mod return_path;
 
 use std::net::SocketAddr;
@@ -25,7 +24,6 @@ use crate::metrics;
 use crate::model::Mail;
 pub(crate) use connection::Letter;
 use connection::{Connection, Failure};
-pub(crate) use cover::{pack, wording};
 pub use return_path::ReturnPath;
 
 /// The field with which a gateway marks what it has sealed, by its domain: such a mail is not to be sealed again.
@@ -137,8 +135,7 @@ pub fn message_id(config: &Config, mail: &Mail) -> String {
 
 /// The address of a recipient's page.
 pub fn page(config: &Config, link: &str) -> Option<String> {
-    let url = config.relay.pickup_url.as_ref().or(config.pickup.as_ref().map(|pickup| &pickup.url))?;
-    Some(format!("{}/m/{link}", url.trim_end_matches('/')))
+    Some(format!("{}/m/{link}", config.pickup_url()?))
 }
 
 #[cfg(test)]

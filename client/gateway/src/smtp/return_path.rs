@@ -10,8 +10,8 @@ pub enum ReturnPath {
     Invitation(String),
     /// `code+ID@`: the mail with a code.
     Code(String),
-    /// `bounce@`: an opened mail that its recipient had delivered to his mailbox. It stays readable on its page.
-    OpenedMail,
+    /// `bounce@`: a reminder, or an opened mail that its recipient had delivered to his mailbox. Bounces are dropped.
+    Ignored,
 }
 
 impl ReturnPath {
@@ -20,7 +20,7 @@ impl ReturnPath {
         match self {
             Self::Invitation(id) => format!("bounce+{id}@{}", config.domain),
             Self::Code(id) => format!("code+{id}@{}", config.domain),
-            Self::OpenedMail => format!("bounce@{}", config.domain),
+            Self::Ignored => format!("bounce@{}", config.domain),
         }
     }
 
@@ -32,7 +32,7 @@ impl ReturnPath {
         match local.split_once('+') {
             Some(("bounce", id)) if is_id(id) => Some(Self::Invitation(id.to_owned())),
             Some(("code", id)) if is_id(id) => Some(Self::Code(id.to_owned())),
-            _ => (local == "bounce").then_some(Self::OpenedMail),
+            _ => (local == "bounce").then_some(Self::Ignored),
         }
     }
 }

@@ -10,7 +10,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use super::*;
 use crate::Gateway;
 use crate::certify::{Original, certify};
-use crate::i18n::Language;
 use crate::model::Stage;
 use crate::queue;
 use crate::testing::Provider;
@@ -204,8 +203,8 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
         sender: Address::parse("anna@example.org").unwrap(),
         recipient: ben(),
         mail: mail("From: anna@example.org\r\nSubject: Secret\r\n\r\nHello\r\n"),
-        language: Some(Language::German),
-        lifetime: None,
+        language: Some("de".to_owned()),
+        requested: crate::certify::Requested::default(),
         key: None,
         max_bytes: None,
     };
@@ -241,7 +240,7 @@ async fn a_sealed_mail_leads_to_its_page() {
     assert_eq!(parsed.header_raw(MARK).map(str::trim), Some("certified.example.org"));
     let page = format!("https://pickup.example.org/m/{link}");
     assert!(parsed.body_text(0).unwrap().contains(&page));
-    assert!(parsed.body_html(0).unwrap().contains(&format!("<a href=\"{page}\">{page}</a>")));
+    assert!(parsed.body_html(0).unwrap().contains(&format!("\">{page}</a>")));
     assert!(!text.contains("Secret") && !text.contains(&sent.id), "{text}");
 }
 
@@ -282,7 +281,7 @@ async fn refusals_of_the_gateway_are_temporary() {
 fn reports_are_known_by_their_address() {
     let config = Provider::new().config("");
     let id = "0123456789abcdef0123456789abcdef".to_owned();
-    for path in [ReturnPath::Invitation(id.clone()), ReturnPath::Code(id.clone()), ReturnPath::OpenedMail] {
+    for path in [ReturnPath::Invitation(id.clone()), ReturnPath::Code(id.clone()), ReturnPath::Ignored] {
         assert_eq!(ReturnPath::parse(&config, &path.address(&config).to_uppercase()), Some(path));
     }
     let elsewhere = format!("bounce+{id}@example.org");

@@ -56,15 +56,22 @@ impl Store {
         self.database.fetch_all(query).await?.iter().map(from_row).collect()
     }
 
-    /// Keeps the identity with which the recipient accepts, unless there is one: gives the one that stands.
+    /// Keeps the identity with which the recipient accepts in place of `replaced`, unless another request was first.
+    /// Returns the one that stands.
     ///
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn keep_identity(&self, link: &str, identity: &[u8]) -> sqlx::Result<Option<Vec<u8>>> {
-        let query =
-            "UPDATE deliveries SET identity = COALESCE(identity, $2) WHERE link = $1 RETURNING identity";
+    pub async fn keep_identity(
+        &self,
+        link: &str,
+        replaced: Option<&[u8]>,
+        identity: &[u8],
+    ) -> sqlx::Result<Option<Vec<u8>>> {
+        let query = "UPDATE deliveries SET identity = CASE WHEN identity IS NULL OR identity = $3 THEN $2 ELSE identity END \
+                     WHERE link = $1 RETURNING identity";
         let query = sqlx::query(query).bind(link.to_owned()).bind(identity.to_owned());
+        let query = query.bind(replaced.unwrap_or_default().to_owned());
         let change = self.database.change(|connection| {
             Box::pin(async move {
                 let row = query.fetch_optional(connection).await?;

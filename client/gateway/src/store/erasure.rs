@@ -4,7 +4,7 @@ use fairpost::Address;
 use serde::Serialize;
 
 use super::retention::BATCH;
-use super::{Result, Store, number};
+use super::{Result, Store, number, usage};
 use crate::model::address_hash;
 
 /// What the gateway keeps about one address, in any letter case.
@@ -82,6 +82,7 @@ impl Store {
                 break;
             }
         }
+        self.delete(usage::ANONYMIZE.map(|statement| (statement, lower.clone())).into()).await?;
         let identities =
             ["DELETE FROM retired_identities WHERE hash = $1", "DELETE FROM customers WHERE hash = $1"];
         self.delete(identities.map(|statement| (statement, hash.clone())).into()).await?;

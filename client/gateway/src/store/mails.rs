@@ -1,11 +1,12 @@
 //! Certified mails as their senders see them.
 
-use fairpost::{Protocol, Timestamp};
+use fairpost::Timestamp;
+use sha2::{Digest as _, Sha256};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
-use super::{Store, address, deliveries, millis, protocol, tasks, time, unreadable};
-use crate::model::{Delivery, Mail, Owner, Stage, Task, domain};
+use super::{Store, address, deliveries, evidence, millis, protocol, tasks, time, unreadable, usage};
+use crate::model::{Delivery, Factor, Mail, MailOptions, Stage, Step, Task, domain};
 
 impl Store {
     /// Stores a mail that was sealed, and what is to be done with it. Gives `false`, and changes nothing, if a mail with its fingerprint is there
@@ -31,14 +32,21 @@ impl Store {
     ) -> sqlx::Result<bool> {
         let (mail, delivery, tasks) = (mail.clone(), delivery.cloned(), tasks.to_owned());
         let subject = self.encrypt(mail.subject.as_bytes())?;
+        let options = serde_json::to_vec(&mail.options).map_err(|error| sqlx::Error::Encode(error.into()))?;
+        let options = (mail.options != MailOptions::default()).then(|| self.encrypt(&options)).transpose()?;
         let change = self.database.change(|connection| {
             Box::pin(async move {
-                let is_new = insert(connection, &mail, subject).await?;
+                let is_new = insert(connection, &mail, subject, options).await?;
                 if is_new {
                     if let Some(delivery) = delivery {
                         deliveries::insert(connection, &delivery).await?;
                     }
                     tasks::insert(connection, &tasks, fairpost::now()).await?;
+                    for (number, delay) in mail.options.reminders.iter().enumerate() {
+                        let remind = Task::Remind { mail: mail.id.clone(), number };
+                        tasks::insert(connection, &[remind], mail.created.plus(delay.span())).await?;
+                    }
+                    usage::count(connection, &mail.sender, mail.created, 1, 0).await?;
                 }
                 Ok(is_new)
             })
@@ -94,27 +102,6 @@ impl Store {
         Ok(self.fetch_mails(sqlx::query(query).bind(value)).await?.pop())
     }
 
-    /// An owner's mails, the newest first: `limit` of those whose time and id come before `before`.
-    pub(crate) async fn mails_of(
-        &self,
-        owner: &Owner,
-        stage: Option<Stage>,
-        before: (i64, String),
-        limit: u32,
-    ) -> sqlx::Result<Vec<Mail>> {
-        let column = match owner {
-            Owner::Address(_) => "lower(sender)",
-            Owner::Domain(_) => "domain",
-        };
-        let query = format!(
-            "SELECT * FROM mails WHERE {column} = $1 AND (created, id) < ($2, $3) AND (stage = $4 OR $4 = '') \
-             ORDER BY created DESC, id DESC LIMIT $5"
-        );
-        let query =
-            sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(before.0).bind(before.1);
-        self.fetch_mails(query.bind(stage.map_or("", Stage::name)).bind(i64::from(limit))).await
-    }
-
     /// Records why a mail could not be delivered, and has it withdrawn. Returns `false`, and changes nothing, if the
     /// mail has reached its end.
     ///
@@ -123,16 +110,15 @@ impl Store {
     /// When the database can't be written.
     pub async fn mark_undeliverable(&self, id: &str, reason: &str) -> sqlx::Result<bool> {
         let update =
-            sqlx::query("UPDATE mails SET detail = $2 WHERE id = $1 AND stage IN ('sealed', 'sent')");
-        let update = update.bind(id.to_owned()).bind(reason.to_owned());
-        let withdraw = [Task::Withdraw { mail: id.to_owned() }];
+            "UPDATE mails SET detail = $2 WHERE id = $1 AND stage IN ('sealed', 'sent') RETURNING exchange";
+        let update = sqlx::query(update).bind(id.to_owned()).bind(reason.to_owned());
+        let (withdraw, reason) = ([Task::Withdraw { mail: id.to_owned() }], reason.to_owned());
         let change = self.database.change(|connection| {
             Box::pin(async move {
-                let is_open = update.execute(&mut *connection).await?.rows_affected() > 0;
-                if is_open {
-                    tasks::insert(connection, &withdraw, fairpost::now()).await?;
-                }
-                Ok(is_open)
+                let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(false) };
+                evidence::record(connection, row.try_get("exchange")?, Step::Bounced, &reason).await?;
+                tasks::insert(connection, &withdraw, fairpost::now()).await?;
+                Ok(true)
             })
         });
         let is_open = change.await?;
@@ -142,7 +128,24 @@ impl Store {
 
     pub(super) async fn fetch_mails(&self, query: super::database::Query<'_>) -> sqlx::Result<Vec<Mail>> {
         let rows = self.database.fetch_all(query).await?;
-        rows.iter().map(|row| Ok(Mail { subject: self.subject(row)?, ..without_subject(row)? })).collect()
+        rows.iter()
+            .map(|row| {
+                Ok(Mail { subject: self.subject(row)?, options: self.options(row)?, ..without_subject(row)? })
+            })
+            .collect()
+    }
+
+    fn options(&self, row: &AnyRow) -> sqlx::Result<MailOptions> {
+        let Some(encrypted) = row.try_get::<Option<Vec<u8>>, _>("options")? else {
+            return Ok(MailOptions::default());
+        };
+        let options = self.decrypt(&encrypted).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        Ok(options.unwrap_or_else(|| {
+            tracing::error!(mail = row.try_get::<&str, _>("id").ok(), "a mail's options can't be decrypted");
+            // They may have had a second factor, so the mail gets one that nobody knows.
+            let factor = Factor::Passphrase { passphrase: crate::model::random_id(), is_generated: false };
+            MailOptions { factor: Some(factor), ..MailOptions::default() }
+        }))
     }
 
     fn subject(&self, row: &AnyRow) -> sqlx::Result<String> {
@@ -159,11 +162,17 @@ impl Store {
 }
 
 /// Stores a mail, unless one with its fingerprint is there.
-async fn insert(connection: &mut AnyConnection, mail: &Mail, subject: Vec<u8>) -> sqlx::Result<bool> {
+async fn insert(
+    connection: &mut AnyConnection,
+    mail: &Mail,
+    subject: Vec<u8>,
+    options: Option<Vec<u8>>,
+) -> sqlx::Result<bool> {
     let added = sqlx::query(
         "INSERT INTO mails (id, fingerprint, sender, recipient, encrypted_subject, message_id, language, cluster, \
-         exchange, protocol, created, expires, stage, detail, domain, plain_subject) \
-         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '') ON CONFLICT DO NOTHING",
+         exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash) \
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17) \
+         ON CONFLICT DO NOTHING",
     )
     .bind(&mail.id)
     .bind(&mail.fingerprint)
@@ -179,29 +188,49 @@ async fn insert(connection: &mut AnyConnection, mail: &Mail, subject: Vec<u8>) -
     .bind(millis(mail.expires))
     .bind(mail.stage.name())
     .bind(&mail.detail)
-    .bind(domain(&mail.sender));
+    .bind(domain(&mail.sender))
+.bind(options)
+.bind(mail.options.reference.as_deref().map(reference_hash));
     Ok(added.execute(connection).await?.rows_affected() > 0)
 }
 
-/// Brings a mail to a later stage. Gives how it is locked, and until when it can be accepted; none if it is there already, or at its end.
+/// References are looked up by this, so that the database does not show them.
+pub(super) fn reference_hash(reference: &str) -> String {
+    hex::encode(Sha256::digest(reference))
+}
+
+/// Brings a mail to a later stage, and records that as an event. Returns the mail without subject and options; none if it
+/// is there already, or at its end.
 pub(super) async fn advance(
     connection: &mut AnyConnection,
     id: &str,
     stage: Stage,
     decided: Option<Timestamp>,
-) -> sqlx::Result<Option<(Protocol, Timestamp)>> {
+) -> sqlx::Result<Option<Mail>> {
     let from = if stage == Stage::Sent { "('sealed')" } else { "('sealed', 'sent')" };
-    let query = format!(
-        "UPDATE mails SET stage = $2, decided = $3 WHERE id = $1 AND stage IN {from} RETURNING protocol, expires"
-    );
+    let query =
+        format!("UPDATE mails SET stage = $2, decided = $3 WHERE id = $1 AND stage IN {from} RETURNING *");
     let changed = sqlx::query(&query).bind(id).bind(stage.name()).bind(decided.map(millis));
-    let row = changed.fetch_optional(connection).await?;
-    row.map(|row| Ok((protocol(&row, "protocol")?, time(row.try_get("expires")?)))).transpose()
+    let Some(row) = changed.fetch_optional(&mut *connection).await? else { return Ok(None) };
+    let mail = without_subject(&row)?;
+    let event = sqlx::query(
+        "INSERT INTO api_events (mail, stage, sender, domain, created) VALUES ($1, $2, $3, $4, $5)",
+    );
+    let event = event.bind(id).bind(stage.name()).bind(mail.sender.as_str().to_ascii_lowercase());
+    event.bind(domain(&mail.sender)).bind(millis(fairpost::now())).execute(&mut *connection).await?;
+    if stage == Stage::Sent {
+        evidence::record(connection, &mail.exchange, Step::Invited, "").await?;
+    }
+    Ok(Some(mail))
 }
 
-/// Reads a row of `mails`, of any schema version. The subject is left empty.
+/// Reads a row of `mails`, of any schema version. Subject and options are left empty.
 pub(super) fn without_subject(row: &AnyRow) -> sqlx::Result<Mail> {
     let decided: Option<i64> = row.try_get("decided")?;
+    let added_later = |column| match row.try_get::<Option<i64>, _>(column) {
+        Err(sqlx::Error::ColumnNotFound(_)) => Ok(None),
+        value => value,
+    };
     Ok(Mail {
         id: row.try_get("id")?,
         fingerprint: row.try_get("fingerprint")?,
@@ -218,5 +247,8 @@ pub(super) fn without_subject(row: &AnyRow) -> sqlx::Result<Mail> {
         stage: Stage::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))?,
         decided: decided.map(time),
         detail: row.try_get("detail")?,
+        posted: added_later("posted")?.map(time),
+        is_archived: added_later("archived")? == Some(1),
+        options: MailOptions::default(),
     })
 }

@@ -5,10 +5,13 @@
 //! | `mails` | a certified mail as its sender sees it: one recipient, one exchange, one stage |
 //! | `deliveries` | the same as its recipient sees it: a link, and what it takes to open the mail |
 //! | `reports` | news about a mail for its sender, such as a delay |
+//! | `postings`, `timeline` | a mail's proof of posting; something that happened on its way |
 //! | `tasks` | something that is left to do, from when on, and whether a gateway has leased it |
 //! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
 //! | `pickup_codes`, `pickup_sessions` | the code for a link, and the browsers that have typed it |
 //! | `api_keys`, `api_requests`, `api_webhooks`, `api_calls` | keys, idempotent answers, endpoints, pending events |
+//! | `pickup_logins` | an OpenID Connect login that is under way or finished |
+//! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
 //! | `directories` | when another provider's card directory last answered |
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
@@ -17,7 +20,7 @@
 //!
 //! - A write is synced before the call returns: SQLite with `synchronous = FULL`, PostgreSQL as it is configured,
 //!   files by `fsync`.
-//! - Files, subjects, tokens and reports are encrypted by the [`Vault`].
+//! - Files, subjects, options, postings, tokens and reports are encrypted by the [`Vault`].
 
 mod api_keys;
 pub(crate) mod api_requests;
@@ -29,6 +32,9 @@ mod deliveries;
 mod directories;
 mod encryption;
 pub mod erasure;
+mod evidence;
+pub mod listing;
+mod logins;
 mod mails;
 mod reports;
 mod retention;
@@ -39,6 +45,7 @@ pub mod statistics;
 pub mod tasks;
 #[cfg(test)]
 mod tests;
+pub mod usage;
 pub(crate) mod webhooks;
 
 use fairpost::{Address, Protocol, Timestamp};

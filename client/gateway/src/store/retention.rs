@@ -1,4 +1,4 @@
-//! Removes mails some time after their deadline, with all that belongs to them. An open mail stays, whatever its age.
+//! Removes mails some time after their deadline, or all of them but their evidence. An open mail stays, whatever its age.
 
 use fairpost::{Span, Timestamp};
 
@@ -10,38 +10,70 @@ pub(super) const BATCH: i64 = 100;
 /// So much longer a mail stays whose sender has not got its last notification yet.
 const NOTIFICATION_GRACE: Span = Span::from_seconds(365 * 86_400);
 
+/// Mails that have ended, with a deadline before `$1`; of those whose last notification is pending, before `$2`.
+const IS_OLD: &str = "expires < $1 AND stage NOT IN ('sealed', 'sent') AND (expires < $2 \
+                      OR NOT EXISTS (SELECT 1 FROM tasks WHERE name = 'notify:' || mails.id || ':' || mails.stage))";
+
 impl Store {
-    /// Removes the mails whose deadline was before this time, and returns their number.
+    /// Removes the mails whose deadline was before this time, with their evidence, and returns their number.
     ///
     /// # Errors
     ///
     /// When database or files can't be written. What is left is removed the next time.
     pub async fn remove_old(&self, before: Timestamp) -> anyhow::Result<usize> {
-        let mails = "SELECT * FROM mails WHERE expires < $1 AND stage NOT IN ('sealed', 'sent') AND (expires < $3 \
-                     OR NOT EXISTS (SELECT 1 FROM tasks WHERE name = 'notify:' || mails.id || ':' || mails.stage)) \
-                     ORDER BY expires LIMIT $2";
-        // Mails from other providers have no row in `mails`.
-        let deliveries = "SELECT * FROM deliveries WHERE expires < $1 AND NOT EXISTS \
-                          (SELECT 1 FROM mails WHERE mails.exchange = deliveries.exchange) ORDER BY expires LIMIT $2";
-        let long_before = millis(before) - millis(Timestamp::EPOCH.plus(NOTIFICATION_GRACE));
         let mut removed = 0;
         loop {
-            let mails = self
-                .fetch_mails(sqlx::query(mails).bind(millis(before)).bind(BATCH).bind(long_before))
-                .await?;
+            let mails = self.old_mails("", before).await?;
+            if mails.is_empty() {
+                return Ok(removed + self.remove_old_inbound(before).await?);
+            }
             for mail in &mails {
                 self.remove_mail(mail).await?;
             }
+            removed += mails.len();
+        }
+    }
+
+    /// The same for mails from other providers alone, which have no row in `mails`.
+    pub(crate) async fn remove_old_inbound(&self, before: Timestamp) -> anyhow::Result<usize> {
+        let query = "SELECT * FROM deliveries WHERE expires < $1 AND NOT EXISTS \
+                     (SELECT 1 FROM mails WHERE mails.exchange = deliveries.exchange) ORDER BY expires LIMIT $2";
+        let mut removed = 0;
+        loop {
             let deliveries =
-                self.fetch_deliveries(sqlx::query(deliveries).bind(millis(before)).bind(BATCH)).await?;
+                self.fetch_deliveries(sqlx::query(query).bind(millis(before)).bind(BATCH)).await?;
+            if deliveries.is_empty() {
+                return Ok(removed);
+            }
             for delivery in &deliveries {
                 self.remove_delivery(delivery).await?;
             }
-            if mails.is_empty() && deliveries.is_empty() {
-                return Ok(removed);
-            }
-            removed += mails.len() + deliveries.len();
+            removed += deliveries.len();
         }
+    }
+
+    /// Some of the mails with a deadline before this time that still have their content.
+    pub(crate) async fn mails_to_archive(&self, before: Timestamp) -> sqlx::Result<Vec<Mail>> {
+        self.old_mails("archived = 0 AND", before).await
+    }
+
+    async fn old_mails(&self, condition: &str, before: Timestamp) -> sqlx::Result<Vec<Mail>> {
+        let query = format!("SELECT * FROM mails WHERE {condition} {IS_OLD} ORDER BY expires LIMIT $3");
+        let long_before = millis(before) - millis(Timestamp::EPOCH.plus(NOTIFICATION_GRACE));
+        self.fetch_mails(sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH)).await
+    }
+
+    /// Removes all of a mail but its evidence: addresses, times, proofs, time line, and the certificate without content.
+    pub(crate) async fn archive(&self, mail: &Mail) -> anyhow::Result<()> {
+        for file in mail.content_files() {
+            self.files.remove(&file).await?;
+        }
+        self.delete(content_deletions(mail)).await?;
+        // The fingerprint is an unsalted hash of the content.
+        let update = "UPDATE mails SET archived = 1, fingerprint = id, plain_subject = '', encrypted_subject = $2, \
+                      message_id = '', options = NULL, reference_hash = NULL WHERE id = $1";
+        self.database.execute(sqlx::query(update).bind(&mail.id).bind(self.encrypt(b"")?)).await?;
+        Ok(())
     }
 
     /// The rows go last: as long as they exist, a crash leaves no file behind.
@@ -49,22 +81,22 @@ impl Store {
         for file in mail.files() {
             self.files.remove(&file).await?;
         }
-        let mut deletions = delivery_deletions(&mail.exchange);
-        deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
+        let mut deletions = content_deletions(mail);
         deletions.push(("DELETE FROM mails WHERE id = $1", mail.id.clone()));
-        // The queue drops tasks whose mail is gone, but nothing would drop their webhook calls.
-        for stage in [Stage::Sent, mail.stage] {
-            deletions.push(("DELETE FROM api_calls WHERE event = $1", Event::id(&mail.id, stage)));
-        }
+        deletions.push(("DELETE FROM postings WHERE exchange = $1", mail.exchange.clone()));
+        deletions.push((DELETE_TIMELINE, mail.exchange.clone()));
         self.delete(deletions).await
     }
 
     /// Removes the recipient's side of a mail. The sealed file stays if the sender is a customer, whose it is.
     pub(super) async fn remove_delivery(&self, delivery: &Delivery) -> anyhow::Result<()> {
+        let mut deletions = delivery_deletions(&delivery.exchange);
         if self.mail_by_exchange(&delivery.exchange).await?.is_none() {
             self.files.remove(&delivery.sealed_file()).await?;
+            self.files.remove(&delivery.certificate_file()).await?;
+            deletions.push((DELETE_TIMELINE, delivery.exchange.clone()));
         }
-        self.delete(delivery_deletions(&delivery.exchange)).await
+        self.delete(deletions).await
     }
 
     /// Runs statements with one parameter each, in one transaction.
@@ -81,9 +113,24 @@ impl Store {
     }
 }
 
+const DELETE_TIMELINE: &str = "DELETE FROM timeline WHERE exchange = $1";
+
+fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
+    let mut deletions = delivery_deletions(&mail.exchange);
+    deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
+    deletions.push(("DELETE FROM api_events WHERE mail = $1", mail.id.clone()));
+    // The queue drops tasks whose mail is gone, but nothing would drop their webhook calls.
+    for stage in [Stage::Sent, mail.stage] {
+        deletions.push(("DELETE FROM api_calls WHERE event = $1", Event::id(&mail.id, stage)));
+    }
+    deletions
+}
+
 fn delivery_deletions(exchange: &str) -> Vec<(&'static str, String)> {
     let statements = [
         "DELETE FROM pickup_codes WHERE link IN (SELECT link FROM deliveries WHERE exchange = $1)",
+        "DELETE FROM pickup_codes WHERE link IN (SELECT link || ':factor' FROM deliveries WHERE exchange = $1)",
+        "DELETE FROM pickup_logins WHERE link IN (SELECT link FROM deliveries WHERE exchange = $1)",
         "DELETE FROM deliveries WHERE exchange = $1",
     ];
     statements.map(|statement| (statement, exchange.to_owned())).into()

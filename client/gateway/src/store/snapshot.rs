@@ -72,23 +72,34 @@ impl Database {
             let mut add = |name, is_required| {
                 files.push(FileReference { name, exchange: exchange.clone(), is_required })
             };
-            add(sealed_file(&exchange), true);
             let mail =
                 self.fetch_optional(sqlx::query("SELECT * FROM mails WHERE exchange = $1").bind(&exchange));
-            let mail = mail.await?.as_ref().map(mails::without_subject).transpose()?;
-            if let Some(mail) = mail.filter(|mail| mail.stage.is_end()) {
+            let Some(mail) = mail.await?.as_ref().map(mails::without_subject).transpose()? else {
+                add(sealed_file(&exchange), true);
+                continue;
+            };
+            if !mail.is_archived {
+                add(mail.sealed_file(), true);
+                add(mail.opening_file(), false);
+            }
+            if mail.stage.is_end() {
                 add(mail.proof_file(), true);
                 add(mail.certificate_file(), false);
+                add(mail.evidence_file(), false);
             }
         }
         Ok(files)
     }
 
-    /// Whether a mail or a delivery of this exchange exists.
-    pub(crate) async fn has_exchange(&self, exchange: &str) -> Result<bool> {
-        let query =
-            "SELECT 1 FROM mails WHERE exchange = $1 UNION SELECT 1 FROM deliveries WHERE exchange = $1";
-        Ok(self.fetch_optional(sqlx::query(query).bind(exchange)).await?.is_some())
+    /// Whether a file that a snapshot requires is required here too: its mail may have been archived or removed since.
+    pub(crate) async fn still_needs(&self, file: &FileReference) -> Result<bool> {
+        let mail = sqlx::query("SELECT * FROM mails WHERE exchange = $1").bind(&file.exchange);
+        if let Some(row) = self.fetch_optional(mail).await? {
+            let mail = mails::without_subject(&row)?;
+            return Ok(!mail.is_archived || file.name == mail.proof_file());
+        }
+        let delivery = sqlx::query("SELECT 1 FROM deliveries WHERE exchange = $1").bind(&file.exchange);
+        Ok(self.fetch_optional(delivery).await?.is_some())
     }
 
     /// Closes a snapshot, so that its one file holds all of it.

@@ -4,10 +4,13 @@ use fairpost::{Protocol, Span, Timestamp};
 use sqlx::{AnyConnection, Row as _};
 
 use super::{Store, mails, millis};
-use crate::model::{Progress, Stage, Task};
+use crate::model::{MAX_REMINDERS, Progress, Stage, Task};
 
 /// How long whoever takes a task has for it, unless he [renews](Store::renew) it. After that another may take it.
 pub const LEASE: Span = Span::from_seconds(30);
+
+/// How long the first notification waits for the proof of posting.
+const POSTING_WAIT: Span = Span::from_seconds(60);
 
 /// How long nobody asks what became of a mail that has just gone out. Most recipients without a card answer on a page here, which says so at
 /// once.
@@ -100,6 +103,20 @@ impl Store {
         change.await
     }
 
+    /// Adds a task, unless it is there.
+    pub(crate) async fn add_task_at(&self, task: Task, due: Timestamp) -> sqlx::Result<()> {
+        self.database
+            .change(move |connection| Box::pin(async move { insert(connection, &[task], due).await }))
+            .await?;
+        self.announce_task();
+        Ok(())
+    }
+
+    /// Whether a task is not done yet.
+    pub(crate) async fn has_task(&self, task: &Task) -> sqlx::Result<bool> {
+        Ok(self.database.fetch_optional(find(task)).await?.is_some())
+    }
+
     /// Adds a task, or has one that is there already done at once.
     ///
     /// # Errors
@@ -125,19 +142,38 @@ async fn complete(connection: &mut AnyConnection, task: &Task, progress: &Progre
     }
     remove(connection, task).await?;
     let Progress::Reached { stage, at } = progress else { return Ok(()) };
-    let advanced = mails::advance(connection, task.mail(), *stage, *at).await?;
-    let Some((protocol, expires)) = advanced else { return Ok(()) };
+    let Some(advanced) = mails::advance(connection, task.mail(), *stage, *at).await? else { return Ok(()) };
     let (now, mail) = (fairpost::now(), || task.mail().to_owned());
-    let tell = [Task::Notify { mail: mail(), stage: *stage }, Task::Call { mail: mail(), stage: *stage }];
-    insert(connection, &tell, now).await?;
+    let awaits_posting = *stage == Stage::Sent
+        && advanced.posted.is_none()
+        && find(&Task::Post { mail: mail() }).fetch_optional(&mut *connection).await?.is_some();
+    let notify_at = if awaits_posting { now.plus(POSTING_WAIT) } else { now };
+    insert(connection, &[Task::Notify { mail: mail(), stage: *stage }], notify_at).await?;
+    insert(connection, &[Task::Call { mail: mail(), stage: *stage }], now).await?;
     if *stage == Stage::Sent {
-        insert(connection, &[Task::Follow { mail: mail() }], now.plus(first(protocol)).min(expires)).await?;
+        let due = now.plus(first(advanced.protocol)).min(advanced.expires);
+        insert(connection, &[Task::Follow { mail: mail() }], due).await?;
     }
     if stage.is_end() {
-        remove(connection, &Task::Follow { mail: mail() }).await?;
-        remove(connection, &Task::Withdraw { mail: mail() }).await?;
+        let reminders = (0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail(), number });
+        for task in reminders.chain([Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]) {
+            remove(connection, &task).await?;
+        }
     }
     Ok(())
+}
+
+fn find(task: &Task) -> super::database::Query<'static> {
+    sqlx::query("SELECT 1 FROM tasks WHERE name = $1").bind(task.name())
+}
+
+/// Makes the notifications due that wait for a mail's proof of posting. One that is running is left alone: a second
+/// worker would send it twice.
+pub(super) async fn release_notifications(connection: &mut AnyConnection, mail: &str) -> sqlx::Result<()> {
+    let first = Task::Notify { mail: mail.to_owned(), stage: Stage::Sent };
+    let query = sqlx::query("UPDATE tasks SET due = $3 WHERE name IN ($1, $2) AND tries = 0");
+    let query = query.bind(first.name()).bind(Task::NotifyPosted { mail: mail.to_owned() }.name());
+    query.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 
 /// Takes tasks that are due, and fulfil a condition.

@@ -19,6 +19,8 @@ pub(crate) struct Endpoint {
     pub(crate) events: Vec<String>,
     /// Its secret, encrypted.
     pub(crate) secret: Vec<u8>,
+    /// The secret before it, encrypted, and until when events are signed with that too.
+    pub(crate) old_secret: Option<(Vec<u8>, Timestamp)>,
     pub(crate) created: Timestamp,
     /// Since when it has taken nothing.
     pub(crate) failing: Option<Timestamp>,
@@ -50,6 +52,7 @@ impl Endpoint {
             url: row.try_get("url")?,
             events: events.split_whitespace().map(str::to_owned).collect(),
             secret: row.try_get("secret")?,
+            old_secret: row.try_get::<Option<Vec<u8>>, _>("old_secret")?.zip(optional("old_secret_until")?),
             created: time(row.try_get("created")?),
             failing: optional("failing")?,
             failure: row.try_get("failure")?,
@@ -113,6 +116,21 @@ impl Endpoints {
             self.end_all(id).await?;
         }
         Ok(is_removed)
+    }
+
+    /// Gives an endpoint a new secret. The old one is used beside it until `until`.
+    pub(crate) async fn roll_secret(&self, id: &str, secret: &[u8], until: Timestamp) -> sqlx::Result<()> {
+        let query =
+            "UPDATE api_webhooks SET old_secret = secret, old_secret_until = $3, secret = $2 WHERE id = $1";
+        self.database.execute(sqlx::query(query).bind(id).bind(secret).bind(millis(until))).await.map(drop)
+    }
+
+    /// Has an event sent to one endpoint now, with all its retries.
+    pub(crate) async fn schedule(&self, event: &str, webhook: &str, created: Timestamp) -> sqlx::Result<()> {
+        let query = "INSERT INTO api_calls (event, webhook, created, due, tries) VALUES ($1, $2, $3, $4, 0) \
+                     ON CONFLICT (event, webhook) DO UPDATE SET due = $4, tries = 0";
+        let query = sqlx::query(query).bind(event).bind(webhook).bind(millis(created));
+        self.database.execute(query.bind(millis(fairpost::now()))).await.map(drop)
     }
 
     /// Switches an endpoint on again.

@@ -113,6 +113,13 @@ impl Webhooks {
         }
     }
 
+    /// Sends a test event. Returns why the endpoint has not taken it.
+    pub(crate) async fn test(&self, endpoint: &Endpoint) -> anyhow::Result<Option<String>> {
+        let (id, now) = (format!("evt_{}_test", crate::model::random_id()), fairpost::now().to_string());
+        let body = serde_json::json!({"id": id, "type": "webhook.test", "timestamp": now, "data": {}});
+        Ok(self.post(endpoint, &id, &body.to_string()).await?.err().map(|failure| failure.reason))
+    }
+
     /// Whether no call is under way.
     #[cfg(test)]
     pub(crate) fn is_idle(&self) -> bool {
@@ -154,16 +161,21 @@ impl Webhooks {
             Ok(found) => found,
             Err(reason) => return Ok(Err(Failure::new(reason))),
         };
-        let secret = self.vault.decrypt(&endpoint.secret).context("the webhook's secret")?;
         // The receiver compares it with its own clock: a later try has a later time.
-        let seconds = fairpost::now().seconds();
-        let signature = signature::sign(std::str::from_utf8(&secret)?, event, seconds, body);
+        let (now, mut signatures) = (fairpost::now(), Vec::new());
+        let seconds = now.seconds();
+        let old = endpoint.old_secret.iter().filter(|(_, until)| now < *until).map(|(secret, _)| secret);
+        for secret in [&endpoint.secret].into_iter().chain(old) {
+            let secret = self.vault.decrypt(secret).context("the webhook's secret")?;
+            let signature = signature::sign(std::str::from_utf8(&secret)?, event, seconds, body);
+            signatures.push(signature.context("the webhook's secret can't be read")?);
+        }
         let request = client
             .post(url)
             .header(CONTENT_TYPE, "application/json")
             .header("webhook-id", event)
             .header("webhook-timestamp", seconds)
-            .header("webhook-signature", signature.context("the webhook's secret can't be read")?)
+            .header("webhook-signature", signatures.join(" "))
             .body(body.to_owned());
         let response = match request.send().await {
             Ok(response) => response,

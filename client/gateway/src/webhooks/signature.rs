@@ -19,7 +19,7 @@ pub(crate) fn new_secret() -> Zeroizing<String> {
 }
 
 /// The value of `webhook-signature` for this message; none if the secret is no secret.
-pub(super) fn sign(secret: &str, id: &str, seconds: u64, body: &str) -> Option<String> {
+pub(crate) fn sign(secret: &str, id: &str, seconds: u64, body: &str) -> Option<String> {
     let secret = Zeroizing::new(BASE64_STANDARD.decode(secret.strip_prefix(PREFIX)?).ok()?);
     let mut mac = Hmac::<Sha256>::new_from_slice(&secret).ok()?;
     mac.update(format!("{id}.{seconds}.{body}").as_bytes());

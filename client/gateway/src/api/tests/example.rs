@@ -32,7 +32,8 @@ async fn work(gateway: Arc<Gateway>) {
                     gateway.store.files().put(&mail.certificate_file(), certificate).await.unwrap();
                     reached(Stage::Accepted)
                 }
-                Task::Follow { .. } | Task::Notify { .. } | Task::Report { .. } => Progress::Done,
+                Task::Follow { .. } | Task::Post { .. } | Task::Remind { .. } => Progress::Done,
+                Task::Notify { .. } | Task::NotifyPosted { .. } | Task::Report { .. } => Progress::Done,
                 Task::Withdraw { .. } => reached(Stage::Withdrawn),
                 Task::Call { stage, .. } => {
                     gateway.webhooks.tell(&mail, *stage, fairpost::now()).await.unwrap()

@@ -3,6 +3,7 @@
 mod described;
 mod evidence;
 mod example;
+mod features;
 mod hand_in;
 mod listed;
 mod once;

@@ -125,6 +125,9 @@ impl Site {
             stage,
             decided: None,
             detail: String::new(),
+            posted: None,
+            is_archived: false,
+            options: crate::model::MailOptions::default(),
             id,
         };
         assert!(self.gateway.store.add_mail(&mail, &[]).await.unwrap());

@@ -53,7 +53,8 @@ impl Remove {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let report = block_on(Box::pin(self.erase(config.clone(), &address)))?;
-        self.form.print(&report, |report| text(report, config.keep_days))?;
+        self.form
+            .print(&report, |report| text(report, config.evidence.keep_days.unwrap_or(config.keep_days)))?;
         Ok(Exit::Done)
     }
 
@@ -115,7 +116,7 @@ fn text(report: &Report, keep_days: u32) -> String {
              and revoked certificates.\n"
         ));
     }
-    text.push_str("- Earlier backups and logs, and what senders and recipients got by mail.\n");
+    text.push_str("- Her domain's monthly counts, without her address.\n- Earlier backups, exports and logs, and what senders and recipients got by mail.\n");
     if let Some(until) = &report.certified_until {
         text.push_str(&format!(
             "- An exported copy of the identity works until {until}, unless it is revoked.\n"

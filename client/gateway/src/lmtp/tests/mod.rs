@@ -134,7 +134,7 @@ async fn each_recipient_gets_his_own_answer() {
     assert!(answers[1..].iter().all(|answer| answer.starts_with("250 2.0.0 certified as ")), "{answers:?}");
     let mails = gateway
         .store
-        .mails_of(&Owner::Domain("example.org".to_owned()), None, (i64::MAX, String::new()), 9)
+        .mails_of(&Owner::Domain("example.org".to_owned()), &Default::default(), None, 9)
         .await
         .unwrap();
     let mut found: Vec<_> = mails.iter().map(|mail| (mail.recipient.as_str(), mail.protocol)).collect();
@@ -248,7 +248,7 @@ async fn programs_repeat_mails_by_their_keys() {
             recipient: Address::parse("ben@example.net").unwrap(),
             mail: Spool::of(MAIL.as_bytes()).unwrap(),
             language: None,
-            lifetime: Some(Span::from_seconds(86_400)),
+            requested: certify::Requested { days: Some(1), ..Default::default() },
             key: key.map(str::to_owned),
             max_bytes: None,
         };

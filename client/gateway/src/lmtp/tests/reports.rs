@@ -25,7 +25,7 @@ impl Sent {
             (serve_relay(willing).await, serve_relay(willing).await);
         let other = if has_unsigned_port { format!("inbound_address = '{other}'") } else { String::new() };
         let config = format!(
-            "cards.ask_providers = false\n[relay]\naddress = '{address}'\nconnections = 1\n{other}\n\
+            "cards.ask_providers = false\nevidence.posting = false\n[relay]\naddress = '{address}'\nconnections = 1\n{other}\n\
              [submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000"
         );
         let gateway = Gateway::open(provider.config(&config)).await.unwrap();
@@ -92,7 +92,7 @@ async fn a_failure_has_the_mail_withdrawn() {
     assert_eq!(sent.now().await.detail, "552 5.2.2 Quota exceeded");
     // The cluster may find that the deadline came first.
     let told = sent.expire().await;
-    assert!(told.contains("The invitation did not arrive. The mail server said: 552 5.2.2"), "{told}");
+    assert!(told.contains("The invitation did not arrive.") && told.contains("said: 552 5.2.2"), "{told}");
 }
 
 #[tokio::test]

@@ -5,8 +5,8 @@ use time::macros::format_description;
 use time::{Date, Duration, PrimitiveDateTime, Time};
 
 use super::plain::linked;
+use crate::i18n::Texts;
 use crate::mime::charset;
-use crate::pickup::texts::{Texts, fill};
 
 #[derive(Default, PartialEq)]
 pub(crate) struct Event {
@@ -125,17 +125,17 @@ impl Event {
     }
 
     pub(crate) fn render(&self, texts: &Texts) -> Markup {
-        let (read, moment) = (&texts.read, |moment: Option<Moment>| moment.map(|moment| moment.text(texts)));
+        let moment = |moment: Option<Moment>| moment.map(|moment| moment.text(texts));
         let rows = [
-            (read.event_start, moment(self.start.clone()).unwrap_or_default()),
-            (read.event_end, moment(self.last()).unwrap_or_default()),
-            (read.event_place, self.location.clone()),
-            (read.event_organizer, self.organizer.clone()),
+            (texts.get("read-event-start"), moment(self.start.clone()).unwrap_or_default()),
+            (texts.get("read-event-end"), moment(self.last()).unwrap_or_default()),
+            (texts.get("read-event-place"), self.location.clone()),
+            (texts.get("read-event-organizer"), self.organizer.clone()),
         ];
         html! {
             section.event {
                 h2 {
-                    (if self.is_cancelled { read.event_cancelled } else { read.event })
+                    (if self.is_cancelled { texts.get("read-event-cancelled") } else { texts.get("read-event") })
                     @if !self.summary.is_empty() { ": " bdi { (self.summary) } }
                 }
                 dl {
@@ -143,7 +143,7 @@ impl Event {
                         @if !value.is_empty() { dt { (name) } dd { bdi { (value) } } }
                     }
                 }
-                @if self.is_recurring { p { (read.event_recurring) } }
+                @if self.is_recurring { p { (texts.get("read-event-recurring")) } }
                 @if !self.description.is_empty() { div.plain dir="auto" { (linked(&self.description)) } }
             }
         }
@@ -175,12 +175,7 @@ impl Moment {
     }
 
     fn text(&self, texts: &Texts) -> String {
-        let day = |date: Date| {
-            let month =
-                texts.months.get(usize::from(u8::from(date.month())) - 1).copied().unwrap_or_default();
-            let (day, year) = (date.day().to_string(), date.year().to_string());
-            fill(texts.read.event_day, &[("day", &day), ("month", month), ("year", &year)])
-        };
+        let day = |date| texts.day(date);
         match self {
             Self::Day(date) => day(*date),
             Self::Time { at, zone } => {

@@ -34,8 +34,8 @@ use std::io::{self, Read};
 use fairpost::Timestamp;
 use fairpost::spool::Spool;
 
+use crate::i18n::Texts;
 use crate::mime::{Decoded, Encoding, Entity};
-use crate::pickup::texts::Texts;
 use blob::Blob;
 use calendar::Event;
 

@@ -8,7 +8,7 @@ use super::html::{self, Budget};
 use super::plain::{directed, linked};
 use super::resources::Resources;
 use super::{Attachment, Block, Heading, Omission, Outline, Role};
-use crate::pickup::texts::Texts;
+use crate::i18n::Texts;
 
 /// What the mail's page shows of the text, and says about it.
 pub(crate) struct Rendered {
@@ -119,7 +119,7 @@ impl Outline {
             },
             Block::Forwarded(heading) => html! {
                 header {
-                    h2 { (texts.read.forwarded) @if !heading.subject.is_empty() { ": " bdi { (heading.subject) } } }
+                    h2 { (texts.get("read-forwarded")) @if !heading.subject.is_empty() { ": " bdi { (heading.subject) } } }
                     (heading.render(texts))
                 }
             },
@@ -132,7 +132,7 @@ impl Heading {
     pub(crate) fn render(&self, texts: &Texts) -> Markup {
         html! {
             dl {
-                @for (name, mailboxes) in [(texts.from, &self.from), (texts.to, &self.to), (texts.copy, &self.copy)] {
+                @for (name, mailboxes) in [(texts.get("label-from"), &self.from), (texts.get("label-to"), &self.to), (texts.get("label-copy"), &self.copy)] {
                     @if !mailboxes.is_empty() {
                         dt { (name) }
                         dd {
@@ -143,7 +143,7 @@ impl Heading {
                         }
                     }
                 }
-                @if let Some(sent) = self.sent { dt { (texts.sent) } dd { (texts.date(sent)) } }
+                @if let Some(sent) = self.sent { dt { (texts.get("label-sent")) } dd { (texts.date(sent)) } }
             }
         }
     }

@@ -87,7 +87,7 @@ async fn whoever_presses_every_button_signs_nothing() {
             left.extend(everything(next.text()));
         }
     }
-    assert!(known.iter().any(|(_, path, _)| path.ends_with("/accept")), "{known:?}");
+    assert!(known.iter().any(|(_, path, _)| path.contains("/accept")), "{known:?}");
     assert!(world.signed().is_empty());
 }
 
@@ -289,7 +289,7 @@ async fn after_the_deadline_nothing_is_signed() {
     // Somebody may have, and the answer was lost.
     let identity = super::certified(&world.folder.path().join("pickup-ca"), RECIPIENT);
     let secret = world.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
-    world.gateway.store.keep_identity(&delivery.link, &secret).await.unwrap();
+    world.gateway.store.keep_identity(&delivery.link, None, &secret).await.unwrap();
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("Did you accept it before"), "{}", page.text());
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
@@ -331,6 +331,9 @@ async fn the_sender_is_told_soon() {
         stage: Stage::Sent,
         decided: None,
         detail: String::new(),
+        posted: None,
+        is_archived: false,
+        options: crate::model::MailOptions::default(),
     };
     world.gateway.store.add_mail(&mail, &[]).await.unwrap();
     world.accept(&delivery).await;

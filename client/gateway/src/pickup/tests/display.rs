@@ -1,7 +1,7 @@
 //! Every part of a mail is shown or listed, in the letters that were written.
 
 use super::World;
-use super::shown::{GIF, PDF, READ, binary, input, multipart, part};
+use super::shown::{GIF, PDF, binary, input, multipart, part, read};
 
 #[tokio::test]
 async fn flowed_lines_are_joined() {
@@ -107,7 +107,7 @@ async fn pictures_that_are_not_drawn_are_reported() {
     let shown = World::new().await.show(mail).await;
     assert_eq!(shown.names(), ["Attachment 1.svg", "Attachment 4.txt", "Attachment 2.gif", "a.gif"]);
     assert_eq!(shown.text().matches("src=\"data:image/gif").count(), 2);
-    assert_eq!(shown.omissions(), [READ.remote_pictures, READ.pictures]);
+    assert_eq!(shown.omissions(), [read("remote-pictures"), read("pictures")]);
 }
 
 #[tokio::test]
@@ -144,11 +144,11 @@ async fn invitations_show_time_and_place() {
     let parts = [part("text/calendar", calendar), part("application/ics; name=invite.ics", calendar)];
     let shown = world.show(multipart("mixed", &parts)).await;
     shown.assert_text(&[
-        READ.event_cancelled,
+        read("event-cancelled"),
         "1 March 2027, 23:30 (UTC+01:00) Berlin",
         "2 March 2027, 00:30",
         "Elm Street 4, &lt;b&gt;",
-        READ.event_recurring,
+        read("event-recurring"),
         "1 April 2027",
         "2 April 2027",
     ]);
@@ -177,7 +177,7 @@ async fn unusable_structure_is_reported() {
     let world = World::new().await;
     let shown = world.show(part("multipart/mixed; boundary=missing", "The lease ends.")).await;
     shown.assert_text(&["The lease ends."]);
-    assert_eq!(shown.omissions(), [READ.wrapper]);
+    assert_eq!(shown.omissions(), [read("wrapper")]);
     let shown = world.show(part("application/pdf\r\nContent-Transfer-Encoding: x-unknown", "abc")).await;
-    assert_eq!((shown.omissions(), shown.file("Attachment 1.pdf")), (vec![READ.wrapper], &b"abc"[..]));
+    assert_eq!((shown.omissions(), shown.file("Attachment 1.pdf")), (vec![read("wrapper")], &b"abc"[..]));
 }

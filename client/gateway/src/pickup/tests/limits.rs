@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::World;
-use super::shown::{GIF, READ, binary, multipart, part};
+use super::shown::{GIF, binary, multipart, part, read};
 use super::wrappers::cms;
 
 fn picture(size: usize) -> Vec<u8> {
@@ -16,7 +16,7 @@ async fn many_long_texts_are_cut() {
     let text = part("text/html", &format!("<p>{}</p>\r\n", "word ".repeat(100)).repeat(1200));
     let shown = World::new().await.show(multipart("mixed", &vec![text; 6])).await;
     assert!((1 << 20..3 << 20).contains(&shown.frame.bytes.len()));
-    assert_eq!(shown.omissions(), [READ.cut]);
+    assert_eq!(shown.omissions(), [read("cut")]);
 }
 
 #[tokio::test]
@@ -37,14 +37,14 @@ async fn a_repeated_picture_does_not_fill_memory() {
     ];
     let shown = World::new().await.show(multipart("related", &parts)).await;
     assert!((1 << 20..9 << 20).contains(&shown.frame.bytes.len()));
-    assert_eq!(shown.omissions(), [READ.pictures]);
+    assert_eq!(shown.omissions(), [read("pictures")]);
 }
 
 #[tokio::test]
 async fn files_behind_cut_text_are_found() {
     let text = format!("{}begin 644 a.txt\n#86)C\nend\n", "A line of text.\n".repeat(30_000));
     let shown = World::new().await.show(part("text/plain", &text)).await;
-    assert_eq!((shown.omissions(), shown.file("a.txt")), (vec![READ.cut], &b"abc"[..]));
+    assert_eq!((shown.omissions(), shown.file("a.txt")), (vec![read("cut")], &b"abc"[..]));
 }
 
 #[tokio::test]
@@ -54,6 +54,6 @@ async fn nested_wrappers_end_at_a_limit() {
     let signed: fn(String) -> String = |inner| binary("application/pkcs7-mime", &cms(2, inner.as_bytes()));
     for wrap in [forwarded, signed] {
         let shown = world.show((0..12).fold(part("text/plain", "innermost"), |inner, _| wrap(inner))).await;
-        assert_eq!((shown.omissions(), shown.files.len()), (vec![READ.wrapper], 6));
+        assert_eq!((shown.omissions(), shown.files.len()), (vec![read("wrapper")], 6));
     }
 }

@@ -3,6 +3,7 @@
 mod accepting;
 mod chromium;
 mod display;
+mod factors;
 mod limits;
 mod obstacles;
 mod pages;
@@ -129,6 +130,15 @@ impl Outside for Arc<Fake> {
             let outcome = self.decide(request, identity, mail);
             if state == State::Deaf { Err(lost()) } else { Ok(outcome) }
         })
+    }
+
+    fn prove<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a Identity,
+        _: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, Unanswered>> {
+        Box::pin(async { Err(Unanswered::Client(client::Error::NotReached { failures: vec![] })) })
     }
 
     fn prove_fraud<'a>(

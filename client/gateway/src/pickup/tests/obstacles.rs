@@ -39,8 +39,8 @@ async fn the_page_says_when_a_code_bounced() {
 async fn only_customers_opened_mails_are_signed() {
     let world = World::new().await;
     for (delivery, route) in [
-        (world.deliver_to_customer(MAIL).await, Route::Unsigned(ReturnPath::OpenedMail)),
-        (from_customer(&world, CUSTOMER).await.1, Route::Signed(ReturnPath::OpenedMail)),
+        (world.deliver_to_customer(MAIL).await, Route::Unsigned(ReturnPath::Ignored)),
+        (from_customer(&world, CUSTOMER).await.1, Route::Signed(ReturnPath::Ignored)),
     ] {
         let page = world.accept(&delivery).await.post(&format!("/m/{}/deliver", delivery.link), "").await;
         assert_eq!((page.status, last_route(&world)), (StatusCode::OK, route));

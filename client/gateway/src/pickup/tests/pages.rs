@@ -88,7 +88,7 @@ async fn the_language_is_the_readers() {
     let mut browser = world.browser().await;
     let link = format!("/m/{}", delivery.link);
     let cases =
-        [("fr", "", "de"), ("it-CH, en;q=0.5", "", "it"), ("it", "?lang=en", "en"), ("it", "?lang=fr", "it")];
+        [("nl", "", "de"), ("it-CH, en;q=0.5", "", "it"), ("it", "?lang=en", "en"), ("it", "?lang=nl", "it")];
     for (accepted, query, expected) in cases {
         browser.headers = vec![("accept-language", accepted)];
         let page = browser.get(&format!("{link}{query}")).await;

@@ -7,10 +7,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Page, World};
-use crate::i18n::Language;
-use crate::pickup::texts::{Reading, Texts};
+use crate::i18n::Catalog;
 
-pub(super) const READ: &Reading = &Texts::of(Language::English).read;
+/// An English text of the opened mail's page.
+pub(super) fn read(id: &str) -> &'static str {
+    Catalog::open(None, "en").unwrap().get("en").get(&format!("read-{id}")).leak()
+}
+
 pub(super) const PDF: &[u8] = b"%PDF-1.4\n% lease\n";
 /// One pixel.
 pub(super) const GIF: &[u8] =
@@ -59,7 +62,7 @@ impl Shown {
 
     /// What the page says that it leaves out, beside the download.
     pub(super) fn omissions(&self) -> Vec<&str> {
-        let Some((_, note)) = self.page.split_once(READ.incomplete) else { return Vec::new() };
+        let Some((_, note)) = self.page.split_once(read("incomplete")) else { return Vec::new() };
         let (note, _) = note.split_once("</div>").unwrap();
         assert!(note.contains("/mail/whole"), "{note}");
         note.split("<li>").skip(1).map(|item| item.split_once("</li>").unwrap().0).collect()

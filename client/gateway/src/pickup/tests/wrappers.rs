@@ -1,7 +1,7 @@
 //! Content in wrappers is opened, or the page says that it was not.
 
 use super::World;
-use super::shown::{GIF, PDF, READ, binary, input, multipart, part};
+use super::shown::{GIF, PDF, binary, input, multipart, part, read};
 
 const TNEF: &str = "application/ms-tnef; name=winmail.dat";
 const SMIME: &str = "application/pkcs7-mime; name=smime.p7m";
@@ -95,7 +95,7 @@ async fn an_rtf_body_is_shown_and_listed() {
     let container = tnef(&[(0x6_9003, properties(&[(0x1009_0102, &stored)]))]);
     let shown = World::new().await.show(binary(TNEF, &container)).await;
     shown.assert_text(&["The rent is <s>800</s> 900."]);
-    assert_eq!((shown.omissions(), shown.file("Version 1.rtf")), (vec![READ.styles], &rtf[..]));
+    assert_eq!((shown.omissions(), shown.file("Version 1.rtf")), (vec![read("styles")], &rtf[..]));
 }
 
 #[tokio::test]
@@ -119,8 +119,8 @@ async fn encrypted_content_is_reported() {
         [(binary(SMIME, &cms(3, b"x")), 1), (multipart("encrypted", &pgp), 2), (part("text/plain", armor), 0)]
     {
         let shown = world.show(mail).await;
-        assert_eq!((shown.omissions(), shown.files.len()), (vec![READ.encrypted], files));
-        assert!(!shown.page.contains(READ.empty));
+        assert_eq!((shown.omissions(), shown.files.len()), (vec![read("encrypted")], files));
+        assert!(!shown.page.contains(read("empty")));
     }
 }
 
@@ -140,7 +140,7 @@ async fn unopened_wrappers_are_reported_and_listed() {
         (SMIME, b"\x30\x84\xff\xff\xff\xff\x06\x84\xff\xff\xff\xff"),
     ] {
         let shown = world.show(binary(content_type, content)).await;
-        assert_eq!((shown.omissions(), shown.files[0].1.as_slice()), (vec![READ.wrapper], content));
+        assert_eq!((shown.omissions(), shown.files[0].1.as_slice()), (vec![read("wrapper")], content));
     }
 }
 
@@ -155,7 +155,7 @@ async fn forwarded_messages_are_shown_and_listed() {
         part("message/rfc822\r\nContent-Disposition: attachment", "\r\nnot shown"),
     ];
     let shown = World::new().await.show(multipart("mixed", &parts)).await;
-    shown.assert_text(&["See below.", READ.forwarded, "Rent 1/2", "carla@example.org", "inner text"]);
+    shown.assert_text(&["See below.", read("forwarded"), "Rent 1/2", "carla@example.org", "inner text"]);
     assert_eq!(shown.names(), ["Rent 1_2.eml", "a.pdf", "Forwarded mail.eml"]);
     assert!(shown.file("Rent 1_2.eml") == inner.as_bytes() && !shown.text().contains("not shown"));
 }

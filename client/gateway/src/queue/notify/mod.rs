@@ -3,77 +3,232 @@
 //! # Guarantees
 //!
 //! - A notification is retried until Postfix accepts it, whatever Postfix answers.
-//! - It has the null sender and is marked as automatic, so that no machine answers it. A repeat has the same
-//!   Message-ID (test `a_repeated_notice_is_recognised`).
-//! - Subjects, addresses and mail servers' words stay text (test `hostile_words_stay_text`).
+//! - It has the null sender and is marked as automatic, so that no machine answers it. A repeat has the same Message-ID.
+//! - The opening goes with the first one, and is then deleted, unless the sender's domain has opted in.
 //! - An outsider's mail is passed on only as an attachment, and through the port that signs nothing if there is one.
 
-mod message;
-mod report_texts;
-mod texts;
+mod notification;
 
-use super::certificate::{self, Attached};
-use crate::model::{Mail, Progress, Report, Stage};
-use crate::{Gateway, smtp};
-use message::{Attachment, Notification};
-use texts::{Certificate, Facts};
+use fairpost::{Span, opening};
 
-/// Tells the sender that the mail has reached this stage, with the certificate if it is an end.
+use crate::files::Content;
+use crate::model::{Factor, Mail, Progress, Report, Stage, Step, Task};
+use crate::{Gateway, evidence, smtp};
+use notification::Notification;
+
+/// What a notification has besides its certificate, at most: text, HTML and logo.
+const ROOM_FOR_TEXT: u64 = 160_000;
+/// How often a delayed certificate of posting looks for its proof. The proof's arrival starts it at once.
+const POSTING_POLL: Span = Span::from_seconds(600);
+
+/// Tells the sender that the mail has reached this stage.
 pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow::Result<Progress> {
-    let (domain, language) = (&gateway.config.domain, gateway.config.language_or_default(&mail.language));
-    // An expired mail is not the recipient's choice if he may never have seen it.
-    let mut causes =
-        if stage == Stage::Expired { gateway.store.reports(&mail.id).await? } else { Vec::new() };
-    if stage == Stage::Expired && !mail.detail.is_empty() {
-        causes.push(Report::FailedLate(mail.detail.clone()));
+    if stage.is_end() {
+        // Also for a sender who wants no mail: this task is the retry of a seal that failed.
+        evidence::store_certificates(gateway, &mail).await?;
     }
-    let mut max_bytes = gateway.config.receipts.max_bytes;
-    loop {
-        let attached = if stage.is_end() {
-            certificate::for_notification(gateway, &mail, max_bytes).await?
-        } else {
-            None
+    // A mail that could never be sent has its end as its first notification.
+    let is_first = !stage.is_end()
+        || !gateway.store.timeline(&mail.exchange).await?.iter().any(|entry| entry.step == Step::Invited);
+    if !mail.options.is_silent {
+        let write = async |is_small| match stage.is_end() {
+            true => end(gateway, &mail, stage, is_first, is_small).await,
+            false => sent(gateway, &mail, is_small).await,
         };
-        let (certificate, attachment, _room) = match attached {
-            Some(Attached { pdf, is_whole, room }) => {
-                let certificate = if is_whole { Certificate::Whole } else { Certificate::WithoutMail };
-                (certificate, Some(Attachment::Certificate(pdf)), Some(room))
-            }
-            None => (Certificate::None, None, None),
-        };
-        let now = fairpost::now();
-        let mut paragraphs = texts::paragraphs(&Facts::new(&mail, stage, language, domain, certificate, now));
-        let causes = causes.iter().filter_map(|cause| report_texts::cause_of_expiry(cause, language));
-        paragraphs.splice(1..1, causes);
-        let notification =
-            Notification { mail: &mail, topic: stage.name(), domain, language, paragraphs, attachment, now };
-        match gateway.relay.send(None, &mail.sender, notification.write()?).await {
+        let notification = write(false).await?;
+        let has_content = notification.has_content;
+        match notification.send(&gateway.relay).await? {
             // Postfix may accept less than the configuration says.
-            Err(smtp::Error::Permanent(_)) if certificate == Certificate::Whole => max_bytes = 0,
-            sent => return Ok(sent.map(|()| Progress::Done)?),
+            Err(smtp::Error::Permanent(reason)) if has_content && is_about_content(&reason) => {
+                write(true).await?.send(&gateway.relay).await??
+            }
+            sent => sent?,
         }
     }
+    if is_first && !gateway.config.keeps_content(&mail.sender) {
+        gateway.store.files().remove(&mail.opening_file()).await?;
+    }
+    Ok(Progress::Done)
+}
+
+/// A refusal of the address (RFC 3463 §3.2) would meet a smaller mail too, and must not cost the opening.
+fn is_about_content(reason: &str) -> bool {
+    !reason.contains(" 5.1.")
+}
+
+/// The first notification. It does not wait for a cluster or a seal that is down: the certificate then follows.
+async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyhow::Result<Notification<'n>> {
+    let mut notification = Notification::new(gateway, mail, Stage::Sent.name(), "outcome-sent");
+    notification.say("notify-sent");
+    if !mail.stage.is_end() {
+        notification.say("notify-sent-until");
+    }
+    if let Some(Factor::Passphrase { passphrase, is_generated: true }) = &mail.options.factor {
+        notification.show_code("notify-passphrase", passphrase);
+    }
+    if mail.options.is_name_dropped {
+        notification.say("notify-name-dropped");
+    }
+    // In this order: the task ends after it has stored the proof.
+    let store = &gateway.store;
+    let is_expected = store.has_task(&Task::Post { mail: mail.id.clone() }).await?
+        || store.posting(&mail.exchange).await?.is_some();
+    let certificate =
+        if is_small { Ok(None) } else { evidence::posting_certificate(gateway, mail, true).await };
+    let certificate = certificate.unwrap_or_else(|error| {
+        tracing::warn!(mail = mail.id, "the certificate of posting is delayed: {error:#}");
+        None
+    });
+    let has_opening = certificate.as_ref().is_some_and(|certificate| certificate.has_opening);
+    match certificate {
+        Some(certificate) => {
+            notification.attach_certificate("notify-posting", "posting.pdf", certificate.pdf.into())
+        }
+        None if is_expected => {
+            store
+                .add_task_at(
+                    Task::NotifyPosted { mail: mail.id.clone() },
+                    fairpost::now().plus(Span::from_seconds(5)),
+                )
+                .await?;
+            notification.say("notify-posting-later");
+        }
+        None => {}
+    }
+    if has_opening {
+        notification.say("notify-opening-inside");
+        notification.note_only_copy();
+    } else {
+        attach_opening(gateway, mail, &mut notification, is_small).await?;
+    }
+    Ok(notification)
+}
+
+/// Sends the certificate of posting that missed the first notification.
+pub(super) async fn posted(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progress> {
+    let is_pending = gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?;
+    let Some(certificate) = evidence::posting_certificate(gateway, &mail, false).await? else {
+        return Ok(if is_pending {
+            Progress::Again(fairpost::now().plus(POSTING_POLL))
+        } else {
+            Progress::Done
+        });
+    };
+    let mut notification = Notification::new(gateway, &mail, "posted", "outcome-posted");
+    notification.attach_certificate("notify-posting", "posting.pdf", certificate.pdf.into());
+    notification.send(&gateway.relay).await??;
+    Ok(Progress::Done)
+}
+
+async fn end<'n>(
+    gateway: &'n Gateway,
+    mail: &'n Mail,
+    stage: Stage,
+    is_first: bool,
+    is_small: bool,
+) -> anyhow::Result<Notification<'n>> {
+    let (outcome, text, proves) = match stage {
+        Stage::Accepted => ("outcome-accepted", "notify-accepted", "notify-certificate-accepted"),
+        Stage::Refused => ("outcome-refused", "notify-refused", "notify-certificate"),
+        Stage::Expired => ("outcome-expired", "notify-expired", "notify-certificate-expired"),
+        Stage::Undeliverable => {
+            ("outcome-undeliverable", "notify-undeliverable", "notify-certificate-expired")
+        }
+        Stage::Withdrawn | Stage::Sealed | Stage::Sent => {
+            ("outcome-withdrawn", "notify-withdrawn", "notify-certificate")
+        }
+    };
+    let mut notification = Notification::new(gateway, mail, stage.name(), outcome);
+    notification.say(text);
+    if stage == Stage::Undeliverable {
+        notification.quote(&mail.detail);
+        notification.say("notify-check-address");
+    }
+    if stage == Stage::Expired {
+        // An expired mail is not the recipient's choice if he may never have seen it.
+        let late = (!mail.detail.is_empty()).then(|| Report::FailedLate(mail.detail.clone()));
+        for report in gateway.store.reports(&mail.id).await?.into_iter().chain(late) {
+            explain_expiry(&mut notification, &report);
+        }
+    }
+    // Base64 makes four bytes of three, and its lines end with two more. Two copies of a mail are one too many.
+    let max_bytes = gateway.config.receipts.max_bytes as u64;
+    let opening_size = match gateway.store.files().read(&mail.opening_file()).await? {
+        Some(opening) if is_first => opening.size()?,
+        _ => 0,
+    };
+    let fits = |pdf: &Content| {
+        pdf.size().is_ok_and(|size| (size + opening_size) / 57 * 78 + ROOM_FOR_TEXT <= max_bytes)
+    };
+    if let Some(whole) = evidence::certificate(gateway, mail).await?.filter(|pdf| !is_small && fits(pdf)) {
+        notification.attach_certificate(proves, "certificate.pdf", whole);
+        notification.has_content = true;
+    } else if let Some(small) = evidence::certificate_without_content(gateway, mail).await? {
+        notification.attach_certificate("notify-certificate-without-mail", "certificate.pdf", small);
+    }
+    if is_first {
+        attach_opening(gateway, mail, &mut notification, is_small).await?;
+    }
+    Ok(notification)
+}
+
+/// `receipts.max_bytes` does not apply: the opening can't be sent later, and is no larger than the invitation was.
+async fn attach_opening(
+    gateway: &Gateway,
+    mail: &Mail,
+    notification: &mut Notification<'_>,
+    is_small: bool,
+) -> anyhow::Result<()> {
+    match gateway.store.files().read(&mail.opening_file()).await? {
+        Some(_) if is_small => notification.say("notify-opening-refused"),
+        Some(file) => {
+            notification.say("notify-opening-file");
+            notification.attach(opening::FILE_NAME, opening::MEDIA_TYPE, file);
+            notification.note_only_copy();
+        }
+        None => {}
+    }
+    Ok(())
+}
+
+fn explain_expiry(notification: &mut Notification<'_>, report: &Report) {
+    let (text, reason) = match report {
+        Report::FailedLate(reason) => ("report-never-arrived", reason),
+        Report::Delayed(reason) | Report::BranchFailed { reason, .. } => {
+            ("report-may-not-have-arrived", reason)
+        }
+        Report::CertificateRejected => return notification.say("report-could-not-answer"),
+        Report::AutoReply | Report::Unknown => return,
+    };
+    notification.say(text);
+    notification.quote(reason);
 }
 
 /// Passes the report with this id on to the sender.
 pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::Result<Progress> {
-    let Some((report, original)) = gateway.store.report(&mail.id, id).await? else {
+    let Some((report, original)) =
+        gateway.store.report(&mail.id, id).await?.filter(|_| !mail.options.is_silent)
+    else {
         return Ok(Progress::Done);
     };
-    let (domain, language) = (&gateway.config.domain, gateway.config.language_or_default(&mail.language));
-    let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();
-    let relay = if is_unsigned { &gateway.inbound_relay } else { &gateway.relay };
-    let (paragraphs, attachment) =
-        (report_texts::paragraphs(&report, &mail, language), original.map(Attachment::Mail));
-    let notification = Notification {
-        mail: &mail,
-        topic: id,
-        domain,
-        language,
-        paragraphs,
-        attachment,
-        now: fairpost::now(),
+    let (outcome, text, address, reason) = match &report {
+        Report::Delayed(reason) => ("outcome-delayed", "report-delayed", "", Some(reason)),
+        Report::FailedLate(reason) => ("outcome-problem", "report-failed-late", "", Some(reason)),
+        Report::BranchFailed { address, reason } => {
+            ("outcome-problem", "report-branch-failed", address.as_str(), Some(reason))
+        }
+        Report::AutoReply => ("outcome-reply", "report-auto-reply", "", None),
+        Report::Unknown => ("outcome-problem", "report-unknown", "", None),
+        Report::CertificateRejected => ("outcome-problem", "report-certificate-rejected", "", None),
     };
-    relay.send(None, &mail.sender, notification.write()?).await?;
+    let mut notification = Notification::new(gateway, &mail, id, outcome);
+    notification.say_with(text, "address", address);
+    reason.into_iter().for_each(|reason| notification.quote(reason));
+    if !mail.stage.is_end() && report != Report::CertificateRejected {
+        notification.say("report-still-open");
+    }
+    let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();
+    original.into_iter().for_each(|original| notification.attach_mail(original));
+    notification.send(if is_unsigned { &gateway.inbound_relay } else { &gateway.relay }).await??;
     Ok(Progress::Done)
 }

@@ -1,7 +1,7 @@
 //! What becomes of a mail, and what its sender gets: with a cluster and a mail server in this process.
 
 #[path = "../../../../tests/promises/support/mod.rs"]
-mod support;
+pub(super) mod support;
 
 use std::io::Cursor;
 use std::os::unix::fs::PermissionsExt as _;
@@ -27,25 +27,25 @@ use support::Behaviour::{Dead, Honest};
 use support::{Behaviour, MAIL, World};
 
 /// A mail as a mail server got it.
-struct Received {
+pub(super) struct Received {
     from: String,
-    to: String,
-    mail: Vec<u8>,
+    pub(super) to: String,
+    pub(super) mail: Vec<u8>,
 }
 
 /// A provider with one mail under way.
-struct Post {
-    world: Arc<World>,
-    gateway: Arc<Gateway>,
+pub(super) struct Post {
+    pub(super) world: Arc<World>,
+    pub(super) gateway: Arc<Gateway>,
     mail: Mail,
     sealed: Vec<u8>,
-    inbox: UnboundedReceiver<Received>,
+    pub(super) inbox: UnboundedReceiver<Received>,
     _servers: JoinSet<()>,
 }
 
 impl Post {
     /// `most` is how long a mail may be that the mail server takes.
-    async fn new(behaviours: [Behaviour; 4], lifetime: u64, most: usize) -> Self {
+    pub(super) async fn new(behaviours: [Behaviour; 4], lifetime: u64, most: usize) -> Self {
         let world = World::new();
         let mut servers = world.serve(behaviours);
         let folder = world.write_files();
@@ -85,6 +85,9 @@ impl Post {
             stage: Stage::Sent,
             decided: None,
             detail: String::new(),
+            posted: None,
+            is_archived: false,
+            options: crate::model::MailOptions::default(),
         };
         let part = Spool::of(sealed.as_slice()).unwrap();
         gateway.store.files().put(&mail.sealed_file(), part).await.unwrap();
@@ -122,7 +125,10 @@ impl Post {
         let Received { from, to, mail } = self.inbox.recv().await.unwrap();
         assert_eq!((from.as_str(), to.as_str()), ("<>", "<anna@example.org>"));
         let mail = MessageParser::new().parse(&mail).unwrap();
-        assert_eq!(mail.subject(), Some("Re: Kündigung"));
+        let outcome = self.gateway.texts.get("de").get(&format!("outcome-{}", stage.name()));
+        assert_eq!(mail.subject(), Some(format!("{outcome}: Kündigung").as_str()));
+        assert_eq!(mail.in_reply_to().as_text(), Some("one@example.org"));
+        assert!(!mail.message_id().unwrap().contains(&self.mail.id), "whoever knows it could fake a bounce");
         mail.attachment(0).map(|attached| {
             assert_eq!(attached.attachment_name(), Some("certificate.pdf"));
             attached.contents().to_vec()

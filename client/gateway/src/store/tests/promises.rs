@@ -62,6 +62,9 @@ fn mail(id: &str) -> Mail {
         stage: Stage::Sealed,
         decided: None,
         detail: String::new(),
+        posted: None,
+        is_archived: false,
+        options: crate::model::MailOptions::default(),
     }
 }
 
@@ -240,8 +243,8 @@ async fn what_is_stored_comes_back(gateways: &Gateways) {
 
     // Two gateways make an identity for the recipient: one counts.
     let (one, two) = tokio::join!(
-        gateways.one.keep_identity(&delivery.link, b"\0one"),
-        gateways.two.keep_identity(&delivery.link, b"\0two")
+        gateways.one.keep_identity(&delivery.link, None, b"\0one"),
+        gateways.two.keep_identity(&delivery.link, None, b"\0two")
     );
     delivery.identity = one.unwrap();
     assert!(delivery.identity.is_some() && delivery.identity == two.unwrap());

@@ -8,8 +8,8 @@ use super::blob::Blob;
 use super::{
     Attachment, Block, Heading, Omission, Outline, Role, calendar, data_urls, html, names, plain, tnef,
 };
+use crate::i18n::Texts;
 use crate::mime::{Decoded, Encoding, Entity, charset, flowed};
-use crate::pickup::texts::{Texts, fill};
 
 /// How many bytes are shown of a plain text, of an HTML text without its pictures, and of all texts together.
 const MAX_PLAIN: usize = 256 << 10;
@@ -36,8 +36,8 @@ pub(super) fn outline(mail: &Entity, content: &Blob, texts: &Texts) -> io::Resul
     for (index, file) in outline.files.iter_mut().enumerate() {
         // Only the extension is known of a file without a name.
         if file.name.starts_with('.') {
-            let stem = if file.role == Role::Source { texts.read.source } else { texts.read.file };
-            file.name.insert_str(0, &fill(stem, &[("number", &(index + 1).to_string())]));
+            let stem = if file.role == Role::Source { "read-source" } else { "read-file" };
+            file.name.insert_str(0, &texts.format(stem, &[("number", &(index + 1).to_string())]));
         }
     }
     Ok(outline)

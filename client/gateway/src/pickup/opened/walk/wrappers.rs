@@ -30,7 +30,7 @@ impl Walk<'_> {
         let message = Entity::read(content.reader())?;
         let heading = message.as_ref().map(Heading::of).unwrap_or_default();
         let name = part.name.take().filter(|name| !name.is_empty()).or_else(|| names::safe(&heading.subject));
-        let name = name.unwrap_or_else(|| self.texts.read.forwarded.to_owned());
+        let name = name.unwrap_or_else(|| self.texts.get("read-forwarded"));
         part.name = Some(if name.to_ascii_lowercase().ends_with(".eml") { name } else { name + ".eml" });
         self.list(part, context)?;
         match (inner, message) {

@@ -1,0 +1,116 @@
+//! The events that webhooks carry, for programs that poll or have missed some.
+
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, Uri};
+use axum::{Extension, Json};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::paging::Page;
+use super::problem::{Code, Problem};
+use super::{Shared, parameters, webhooks};
+use crate::model::{Event, Key, Stage, Task};
+use crate::store::listing::EventRecord;
+
+/// A list of events.
+#[derive(Serialize, ToSchema)]
+pub(super) struct EventList {
+    /// The events, the newest first.
+    events: Vec<Event>,
+    /// Where the next ones begin: give it as `cursor`. Null at the end.
+    #[schema(required, example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_sent")]
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Filter {
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    mail: Option<String>,
+    limit: Option<u32>,
+    cursor: Option<String>,
+}
+
+/// List events
+///
+/// What became of the mails that this key may see, whether or not a webhook was called. An event is kept as long as its mail's content.
+#[utoipa::path(get, path = "/v1/events", operation_id = "list_events", tag = "Webhooks",
+    params(
+        ("type" = Option<String>, Query, description = "Only events of this type.", example = "mail.accepted"),
+        ("mail" = Option<String>, Query, description = "Only events of this mail.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"),
+        ("limit" = Option<u32>, Query, description = "How many at most: 1 to 100, else 20.", minimum = 1, maximum = 100, example = 50),
+        ("cursor" = Option<String>, Query, description = "`next` of the answer before.", example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_sent"),
+    ),
+    responses((status = 200, description = "The events.", body = EventList)))]
+pub(super) async fn list(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    uri: Uri,
+) -> Result<Json<EventList>, Problem> {
+    let filter: Filter = parameters(&uri)?;
+    let stage = filter.kind.map(|kind| {
+        let stage =
+            kind.strip_prefix("mail.").and_then(Stage::from_name).filter(|stage| *stage != Stage::Sealed);
+        stage.ok_or_else(|| {
+            Problem::field("type", format!("{kind:?} is none of {}.", Event::kinds().join(", ")))
+        })
+    });
+    let (store, page) = (&api.gateway.store, Page::read(filter.limit, filter.cursor)?);
+    let mut records =
+        store.events_of(&key.owner, stage.transpose()?, filter.mail, page.after.clone(), page.rows()).await?;
+    let next = page.cut(&mut records, EventRecord::cursor);
+    let mails =
+        store.mails_by_id(&records.iter().map(|record| record.mail.as_str()).collect::<Vec<_>>()).await?;
+    let event = |record: &EventRecord| {
+        Some(Event::new(mails.iter().find(|mail| mail.id == record.mail)?, record.stage, record.created))
+    };
+    Ok(Json(EventList { events: records.iter().filter_map(event).collect(), next }))
+}
+
+/// Send an event again
+///
+/// The endpoint gets it with the same `webhook-id`, and with the usual retries.
+#[utoipa::path(post, path = "/v1/webhooks/{id}/events/{event}/resend", operation_id = "resend_event", tag = "Webhooks",
+    params(
+        ("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a"),
+        ("event" = String, Path, description = "The event's id.", example = "evt_5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_accepted"),
+    ),
+    responses((status = 202, description = "It is on its way.", body = Event)))]
+pub(super) async fn resend(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path((id, event)): Path<(String, String)>,
+) -> Result<(StatusCode, Json<Event>), Problem> {
+    let (gateway, endpoint) = (&api.gateway, webhooks::own(&api, &key, &id).await?);
+    if endpoint.disabled.is_some() {
+        return Err(Problem::field(
+            "id",
+            format!("The endpoint is switched off: `POST /v1/webhooks/{id}/enable` first."),
+        ));
+    }
+    let unknown = || {
+        Problem::new(
+            Code::NotFound,
+            format!("There is no event with the id {event:?}. `GET /v1/events` lists them."),
+        )
+    };
+    let (mail, stage) =
+        event.strip_prefix("evt_").and_then(|rest| rest.split_once('_')).ok_or_else(unknown)?;
+    let stage = Stage::from_name(stage).ok_or_else(unknown)?;
+    let record = gateway
+        .store
+        .events_of(&key.owner, Some(stage), Some(mail.to_owned()), None, 1)
+        .await?
+        .pop()
+        .ok_or_else(unknown)?;
+    let mail = gateway.store.mail(mail).await?.ok_or_else(unknown)?;
+    let (task, endpoints) = (Task::Call { mail: mail.id.clone(), stage }, &gateway.webhooks.endpoints);
+    // The first round may be still to come, and takes any call that it finds for all that there are.
+    if gateway.store.has_task(&task).await? {
+        endpoints.calls(&event, &Event::kind(stage), &mail.sender, record.created).await?;
+    }
+    endpoints.schedule(&event, &id, record.created).await?;
+    gateway.store.hurry(&task).await?;
+    Ok((StatusCode::ACCEPTED, Json(Event::new(&mail, stage, record.created))))
+}

@@ -1,0 +1,179 @@
+//! The files that prove what became of a mail.
+
+use std::io::Read as _;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use futures::stream;
+
+use super::Shared;
+use super::mails::own;
+use super::problem::{Code, Problem};
+use crate::evidence;
+use crate::files::Content;
+use crate::model::{Key, Mail, Task};
+
+const PDF: &str = "application/pdf";
+const CBOR: &str = "application/cbor";
+
+/// Fetch the certificate
+///
+/// A PDF (PDF/A-3) that says what was proved, with the proofs and the sealed mail inside. Of an archived mail it is the one without content. `fairpost verify` judges it offline.
+#[utoipa::path(get, path = "/v1/mails/{id}/certificate", operation_id = "get_certificate", tag = "Evidence",
+    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    responses((status = 200, description = "The certificate.", body = [u8], content_type = "application/pdf")))]
+pub(super) async fn certificate(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let mail = own(&api, &key, &id).await?;
+    let pdf = evidence::certificate(&api.gateway, &mail).await.map_err(delayed)?;
+    download(&mail, pdf.ok_or_else(|| not_ready(&mail))?, PDF, "pdf")
+}
+
+/// Fetch the proof
+///
+/// The cluster's proof of what became of the mail, for programs: `fairpost verify` judges it.
+#[utoipa::path(get, path = "/v1/mails/{id}/proof", operation_id = "get_proof", tag = "Evidence",
+    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    responses((status = 200, description = "The proof.", body = [u8], content_type = "application/cbor")))]
+pub(super) async fn proof(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let mail = own(&api, &key, &id).await?;
+    download(&mail, stored(&api, &mail.proof_file()).await?.ok_or_else(|| not_ready(&mail))?, CBOR, "proof")
+}
+
+/// Fetch the sealed mail
+///
+/// What the recipient got, still locked. A proof is judged together with it.
+#[utoipa::path(get, path = "/v1/mails/{id}/sealed", operation_id = "get_sealed_mail", tag = "Evidence",
+    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    responses((status = 200, description = "The sealed mail.", body = [u8], content_type = "application/vnd.fairpost.sealed+cose")))]
+pub(super) async fn sealed(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let mail = own(&api, &key, &id).await?;
+    if mail.is_archived {
+        return Err(Problem::new(
+            Code::NotFound,
+            "The mail is archived: only its evidence without content is kept.",
+        ));
+    }
+    let sealed = stored(&api, &mail.sealed_file()).await?.ok_or_else(|| not_ready(&mail))?;
+    download(&mail, sealed, fairpost::mail::MEDIA_TYPE, "fairpost")
+}
+
+/// Fetch the proof of posting
+///
+/// The cluster's proof of when the mail was posted, whatever becomes of it. It is there once `posted` is set, usually within a second.
+#[utoipa::path(get, path = "/v1/mails/{id}/posting", operation_id = "get_posting", tag = "Evidence",
+    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    responses((status = 200, description = "The proof of posting.", body = [u8], content_type = "application/cbor")))]
+pub(super) async fn posting(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let mail = own(&api, &key, &id).await?;
+    download(&mail, proof_of_posting(&api, &mail).await?.into(), CBOR, "posting")
+}
+
+/// Fetch the certificate of posting
+///
+/// The proof of posting as a PDF. It has the mail inside while the opening is kept.
+#[utoipa::path(get, path = "/v1/mails/{id}/posting-certificate", operation_id = "get_posting_certificate", tag = "Evidence",
+    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    responses((status = 200, description = "The certificate of posting.", body = [u8], content_type = "application/pdf")))]
+pub(super) async fn posting_certificate(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let mail = own(&api, &key, &id).await?;
+    proof_of_posting(&api, &mail).await?;
+    let certificate = evidence::posting_certificate(&api.gateway, &mail, true).await.map_err(delayed)?;
+    download(&mail, certificate.ok_or_else(|| not_ready(&mail))?.pdf.into(), PDF, "posting.pdf")
+}
+
+/// Fetch the opening
+///
+/// The mail with the salt of its commitment. With any proof of this mail it shows what was written. It is kept beyond the first notification only if your domain has opted in.
+#[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
+    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    responses((status = 200, description = "The opening.", body = [u8], content_type = "application/octet-stream")))]
+pub(super) async fn opening(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let mail = own(&api, &key, &id).await?;
+    let detail = "The opening is not kept. It goes to the sender with the first notification; your provider can keep your domain's.";
+    let opening =
+        stored(&api, &mail.opening_file()).await?.ok_or_else(|| Problem::new(Code::NotFound, detail))?;
+    download(&mail, opening, "application/octet-stream", "opening")
+}
+
+async fn proof_of_posting(api: &Shared, mail: &Mail) -> Result<Vec<u8>, Problem> {
+    let store = &api.gateway.store;
+    let is_pending = store.has_task(&Task::Post { mail: mail.id.clone() }).await?;
+    store.posting(&mail.exchange).await?.ok_or_else(|| match is_pending {
+        true => Problem::new(Code::NotReady, "The cluster has not confirmed the posting yet.").retry_after(5),
+        false => Problem::new(Code::NotFound, "This mail has no proof of posting, and will get none."),
+    })
+}
+
+/// A copy that is authenticated as a whole before its first byte is sent.
+async fn stored(api: &Shared, name: &str) -> Result<Option<Content>, Problem> {
+    Ok(api.gateway.store.files().get(name).await.map_err(Problem::internal)?.map(Content::from))
+}
+
+fn not_ready(mail: &Mail) -> Problem {
+    let detail = if mail.stage.is_end() {
+        format!(
+            "The mail is {}, and this file is not kept any more, or comes within a minute.",
+            mail.stage.name()
+        )
+    } else {
+        format!("The mail is {}. The file comes with its end: wait for the webhook.", mail.stage.name())
+    };
+    Problem::new(Code::NotReady, detail).retry_after(60)
+}
+
+fn delayed(error: anyhow::Error) -> Problem {
+    tracing::warn!("a certificate is delayed: {error:#}");
+    Problem::new(Code::NotReady, "The certificate can't be written or sealed just now. Nothing is lost.")
+        .retry_after(60)
+}
+
+fn download(mail: &Mail, file: Content, media_type: &str, extension: &str) -> Result<Response, Problem> {
+    let headers = [
+        (CONTENT_TYPE, media_type.to_owned()),
+        (CONTENT_LENGTH, file.size().map_err(Problem::internal)?.to_string()),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{}.{extension}\"", mail.id)),
+    ];
+    Ok((headers, Body::from_stream(chunks(file))).into_response())
+}
+
+/// The file piece by piece, so that memory does not grow with it.
+fn chunks(file: Content) -> impl futures::Stream<Item = std::io::Result<Bytes>> {
+    const SIZE: u64 = 64 * 1024;
+    stream::try_unfold(file, |mut file| async move {
+        let read = move || {
+            let mut chunk = Vec::new();
+            (&mut file).take(SIZE).read_to_end(&mut chunk)?;
+            std::io::Result::Ok((chunk, file))
+        };
+        let (chunk, file) = tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other)??;
+        Ok((!chunk.is_empty()).then(|| (Bytes::from(chunk), file)))
+    })
+}

@@ -1,0 +1,52 @@
+//! A mail's options as the API takes them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::problem::Problem;
+use crate::model::Factor;
+
+/// What the recipient needs besides his mailbox: one of these fields.
+#[derive(Clone, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewFactor {
+    /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens don't count.
+    #[schema(example = "blue harbour 1027")]
+    passphrase: Option<String>,
+    /// The recipient's mobile number, with its country code, for a code by SMS.
+    #[schema(example = "+41 79 123 45 67")]
+    sms: Option<String>,
+    /// The name of one of your provider's OpenID Connect logins.
+    #[schema(example = "eid")]
+    oidc: Option<String>,
+    /// With `oidc`: the claims that must match. Without any, the verified `email` must be the recipient's address.
+    #[schema(example = json!({"family_name": "Muster", "birthdate": "1980-04-01"}))]
+    claims: Option<BTreeMap<String, String>>,
+}
+
+impl fmt::Debug for NewFactor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NewFactor").finish_non_exhaustive()
+    }
+}
+
+impl NewFactor {
+    pub(super) fn into_factor(self) -> Result<Factor, Problem> {
+        match (self.passphrase, self.sms, self.oidc, self.claims) {
+            (Some(passphrase), None, None, None) if !passphrase.is_empty() => {
+                Ok(Factor::Passphrase { passphrase, is_generated: false })
+            }
+            (None, Some(number), None, None) => Ok(Factor::Sms { number }),
+            (None, None, Some(provider), claims) => {
+                Ok(Factor::Oidc { provider, claims: claims.unwrap_or_default() })
+            }
+            _ => Err(Problem::field(
+                "factor",
+                "Give a value for one of passphrase, sms and oidc; claims go with oidc.",
+            )),
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! `limit` and `cursor`, as all lists take them.
+
+use super::problem::Problem;
+use crate::store::listing::Cursor;
+
+const MAX_LIMIT: u32 = 100;
+const DEFAULT_LIMIT: u32 = 20;
+
+/// Which part of a list is wanted.
+pub(super) struct Page {
+    limit: u32,
+    pub(super) after: Option<Cursor>,
+}
+
+impl Page {
+    pub(super) fn read(limit: Option<u32>, cursor: Option<String>) -> Result<Self, Problem> {
+        let limit = limit.unwrap_or(DEFAULT_LIMIT);
+        if !(1..=MAX_LIMIT).contains(&limit) {
+            return Err(Problem::field("limit", format!("{limit} is not from 1 to {MAX_LIMIT}.")));
+        }
+        let after = cursor.map(|cursor| {
+            let read =
+                cursor.split_once('-').and_then(|(time, id)| Some((time.parse().ok()?, id.to_owned())));
+            read.ok_or_else(|| {
+                Problem::field("cursor", "This is no cursor: give `next` of the answer before.")
+            })
+        });
+        Ok(Self { limit, after: after.transpose()? })
+    }
+
+    /// One more than is shown, which tells whether the list goes on.
+    pub(super) const fn rows(&self) -> u32 {
+        self.limit + 1
+    }
+
+    /// Cuts the rows to the limit, and returns the next cursor.
+    pub(super) fn cut<T>(&self, rows: &mut Vec<T>, cursor: impl Fn(&T) -> Cursor) -> Option<String> {
+        let has_more = rows.len() > self.limit as usize;
+        rows.truncate(self.limit as usize);
+        rows.last().filter(|_| has_more).map(cursor).map(|(time, id)| format!("{time}-{id}"))
+    }
+}

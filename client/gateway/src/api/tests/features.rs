@@ -1,0 +1,235 @@
+//! Batches, options, filters, events, reminders and usage.
+
+use axum::http::Method;
+use serde_json::{Value, json};
+
+use super::Site;
+use crate::model::{Progress, Stage, Step, Task};
+
+fn mail(more: Value) -> Value {
+    let mut mail =
+        json!({"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "June."});
+    mail.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    mail
+}
+
+async fn values(site: &Site, path: &str, list: &str, field: &str) -> Vec<String> {
+    let answer = site.get(path).await.json();
+    let items = answer[list].as_array().unwrap_or_else(|| panic!("{answer}")).iter();
+    items.map(|item| item[field].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test]
+async fn a_batch_is_sent_whole_and_once() {
+    let site = Site::new().await;
+    for (to, field) in [
+        (json!(["a@example.net", "nobody"]), "to[1]"),
+        (json!(["a@example.net", "A@example.net"]), "to[1]"),
+        (json!([]), "to"),
+    ] {
+        assert_eq!(site.post("/v1/batches", &mail(json!({"to": to}))).await.text("field"), field);
+    }
+    assert!(values(&site, "/v1/mails", "mails", "id").await.is_empty());
+    let batch = mail(
+        json!({"to": ["a@example.net", "B <b@example.net>"], "reference": "r1", "metadata": {"k": "v"}, "reply_to": "c@example.org"}),
+    );
+    let headers = [("content-type", "application/json"), ("idempotency-key", "1")];
+    let first = site.ask(Method::POST, "/v1/batches", &headers, batch.to_string()).await.json();
+    assert_eq!(site.ask(Method::POST, "/v1/batches", &headers, batch.to_string()).await.json(), first);
+    let second = &first["mails"][1];
+    assert_eq!(
+        [&second["to"], &second["reply_to"], &second["metadata"]["k"]],
+        ["b@example.net", "c@example.org", "v"]
+    );
+    assert_ne!(first["mails"][0]["message_id"], second["message_id"]);
+    assert_eq!(site.get("/v1/usage").await.json()["usage"][0]["mails"], 2);
+    assert_eq!(site.get("/v1/usage?month=2001-01").await.json()["usage"], json!([]));
+}
+
+#[tokio::test]
+async fn mails_are_filtered_by_recipient_date_reference() {
+    let site = Site::new().await;
+    site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    site.post("/v1/mails", &mail(json!({"to": "carl@example.net", "reference": "claim 1' --"}))).await;
+    for (query, expected) in [
+        ("to=CARL@example.net", &["carl@example.net"][..]),
+        ("reference=claim+1%27+--", &["carl@example.net"]),
+        ("reference=claim", &[]),
+        ("created_from=2026-03-02&created_before=2026-03-02T10:30:01%2B01:00", &["ben@example.net"]),
+        ("created_before=2026-03-02T09:30:00Z", &[]),
+    ] {
+        assert_eq!(values(&site, &format!("/v1/mails?{query}"), "mails", "to").await, expected, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn each_validation_error_names_its_field() {
+    let site = Site::new().await;
+    for (more, field) in [
+        (json!({"days": "7"}), "days"),
+        (json!({"days": 91}), "days"),
+        (json!({"subjekt": "x"}), "subjekt"),
+        (json!({"to": ["a@example.net"]}), "to"),
+        (json!({"attachments": [{"name": "a"}]}), "attachments[0].content"),
+        (json!({"reminders": ["1d", "soon"]}), "reminders[1]"),
+        (json!({"reply_to": "nobody"}), "reply_to"),
+        (json!({"metadata": {"k": 1}}), "metadata.k"),
+        (json!({"factor": {}}), "factor"),
+        (json!({"factor": {"sms": "+41791234567"}}), "factor.sms"),
+    ] {
+        let answer = site.post("/v1/mails", &mail(more)).await;
+        assert_eq!(answer.text("field"), field);
+        assert!(answer.header("request-id").unwrap().starts_with("req_"));
+    }
+    for (path, field) in [
+        ("mails?limit=x", "limit"),
+        ("mails?limt=1", "limt"),
+        ("mails?created_from=May", "created_from"),
+        ("usage?month=2026-13", "month"),
+    ] {
+        assert_eq!(site.get(&format!("/v1/{path}")).await.text("field"), field);
+    }
+}
+
+#[tokio::test]
+async fn events_are_listed_for_their_owner() {
+    let site = Site::new().await;
+    let (own, other) = (
+        site.add_mail("anna@example.org", Stage::Sealed, 0).await,
+        site.add_mail("bea@example.com", Stage::Sealed, 0).await,
+    );
+    for (mail, stage) in [(&own, Stage::Sent), (&other, Stage::Sent), (&own, Stage::Withdrawn)] {
+        site.gateway
+            .store
+            .complete(&Task::Follow { mail: mail.id.clone() }, &Progress::Reached { stage, at: None })
+            .await
+            .unwrap();
+    }
+    let next = site.get("/v1/events?limit=1").await.text("next");
+    assert_eq!(values(&site, "/v1/events", "events", "type").await, ["mail.withdrawn", "mail.sent"]);
+    assert_eq!(values(&site, &format!("/v1/events?cursor={next}"), "events", "type").await, ["mail.sent"]);
+    assert_eq!(
+        values(&site, "/v1/events?type=mail.sent", "events", "id").await,
+        [format!("evt_{}_sent", own.id)]
+    );
+}
+
+#[tokio::test]
+async fn webhooks_are_tested_rolled_and_resent() {
+    let (calls, mut called) = tokio::sync::mpsc::unbounded_channel();
+    let endpoint =
+        async move |headers: axum::http::HeaderMap, body: String| calls.send((headers, body)).unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(
+        axum::serve(listener, axum::Router::new().route("/", axum::routing::post(endpoint))).into_future(),
+    );
+    let site = Site::with(&format!("internal_webhooks = ['{url}']")).await;
+    let added = site.post("/v1/webhooks", &json!({"url": url})).await;
+    let post = async |below: &str| {
+        site.post(&format!("/v1/webhooks/{}/{below}", added.text("id")), &json!({})).await
+    };
+    let secrets = [post("roll-secret").await.text("secret"), added.text("secret")];
+    assert_eq!(post("test").await.json(), json!({"delivered": true, "failure": null}));
+    let (headers, body) = called.recv().await.unwrap();
+    let header = |name: &str| headers[name].to_str().unwrap();
+    let sign = |secret: String| {
+        crate::webhooks::signature::sign(
+            &secret,
+            header("webhook-id"),
+            header("webhook-timestamp").parse().unwrap(),
+            &body,
+        )
+        .unwrap()
+    };
+    assert_eq!(header("webhook-signature"), secrets.map(sign).join(" "));
+
+    let (mail, store) = (site.add_mail("anna@example.org", Stage::Sealed, 0).await, &site.gateway.store);
+    let (call, event) =
+        (Task::Call { mail: mail.id.clone(), stage: Stage::Sent }, format!("evt_{}_sent", mail.id));
+    assert_eq!(post(&format!("events/{event}/resend")).await.status, 404);
+    store
+        .complete(
+            &Task::Deliver { mail: mail.id.clone() },
+            &Progress::Reached { stage: Stage::Sent, at: None },
+        )
+        .await
+        .unwrap();
+    store.complete(&call, &Progress::Done).await.unwrap();
+    assert_eq!(post(&format!("events/{event}/resend")).await.status, 202);
+    assert!(store.has_task(&call).await.unwrap());
+    site.gateway.webhooks.tell(&mail, Stage::Sent, fairpost::now()).await.unwrap();
+    assert_eq!(called.recv().await.unwrap().0["webhook-id"], event);
+}
+
+#[tokio::test]
+async fn reminders_on_request_are_limited() {
+    let site = Site::new().await;
+    let (sent, store) = (site.post("/v1/mails", &mail(json!({}))).await, &site.gateway.store);
+    let remind = async |id: &str| site.post(&format!("/v1/mails/{id}/remind"), &json!({})).await;
+    assert_eq!(remind(&sent.text("id")).await.status, 202);
+    assert!(store.has_task(&Task::Remind { mail: sent.text("id"), number: 5 }).await.unwrap());
+    store.record(&sent.text("exchange"), Step::Reminded, "5").await.unwrap();
+    assert_eq!(remind(&sent.text("id")).await.problem().0, 429);
+    assert_eq!(
+        remind(&site.add_mail("anna@example.org", Stage::Accepted, 0).await.id).await.problem().0,
+        409
+    );
+}
+
+#[tokio::test]
+async fn posting_and_opening_are_the_senders_alone() {
+    let site = Site::new().await;
+    let id = site.post("/v1/mails", &mail(json!({}))).await.text("id");
+    let path = |file: &str| format!("/v1/mails/{id}/{file}");
+    assert_eq!(site.get(&path("posting")).await.problem().1, "not_ready");
+    let stored = site.gateway.store.mail(&id).await.unwrap().unwrap();
+    site.gateway.store.add_posting(&stored, stored.created, b"proof").await.unwrap();
+    assert_eq!(site.get(&path("posting")).await.body, b"proof");
+    assert!(String::from_utf8_lossy(&site.get(&path("opening")).await.body).contains("June."));
+    let stranger = format!("Bearer {}", site.key_for("example.com").await);
+    for file in ["posting", "posting-certificate", "opening"] {
+        assert_eq!(
+            site.ask(Method::GET, &path(file), &[("authorization", &stranger)], "").await.problem().1,
+            "not_found"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bulk_example_survives_a_kill() {
+    use tokio::io::AsyncBufReadExt as _;
+
+    let (site, directory) = (Site::new().await, tempfile::tempdir().unwrap());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, site.router.clone()).into_future());
+    let rows: String =
+        (0..30).map(|number| format!("\"Müller; {number}\";ben{number}@example.net\r\n")).collect();
+    let rows = format!("Last name;E-Mail\r\n{rows};\r\n");
+    std::fs::write(directory.path().join("letter.txt"), "Dear ${last_name}").unwrap();
+    let start = |saved: &[u8]| {
+        std::fs::write(directory.path().join("rows.csv"), saved).unwrap();
+        let mut command = tokio::process::Command::new("python3");
+        command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bulk.py")).current_dir(&directory);
+        command.args([
+            "--campaign",
+            "rent",
+            "--sender",
+            "anna@example.org",
+            "--subject",
+            "For $last_name",
+            "rows.csv",
+            "letter.txt",
+        ]);
+        command.env("FAIRPOST_API", &url).env("FAIRPOST_KEY", &site.key).env("no_proxy", "*");
+        command.stdout(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap()
+    };
+    let mut killed = start(&encoding_rs::WINDOWS_1252.encode(&rows).0);
+    tokio::io::BufReader::new(killed.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
+    killed.kill().await.unwrap();
+    let again = start(format!("\u{feff}{rows}").as_bytes()).wait_with_output().await.unwrap();
+    assert!(again.status.success() && again.stdout.starts_with(b"row 2: already sent"), "{again:?}");
+    let subjects = values(&site, "/v1/mails?limit=100", "mails", "subject").await;
+    assert!(subjects.len() == 30 && subjects.contains(&"For Müller; 29".to_owned()), "{subjects:?}");
+}

@@ -1,0 +1,43 @@
+//! How much a customer has sent.
+
+use axum::extract::State;
+use axum::http::Uri;
+use axum::{Extension, Json};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::problem::Problem;
+use super::{Shared, parameters};
+use crate::model::Key;
+use crate::store::usage::{Usage, is_month};
+
+/// Counts by month and sender.
+#[derive(Serialize, ToSchema)]
+pub(super) struct UsageList {
+    /// The newest month first.
+    usage: Vec<Usage>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Filter {
+    month: Option<String>,
+}
+
+/// Ask for usage
+///
+/// Mails and SMS of the senders that this key is for, also those that were sent with a mail program. The counts outlast the mails.
+#[utoipa::path(get, path = "/v1/usage", operation_id = "get_usage", tag = "Mails",
+    params(("month" = Option<String>, Query, description = "Only this month, in UTC.", example = "2026-03")),
+    responses((status = 200, description = "The counts.", body = UsageList)))]
+pub(super) async fn show(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    uri: Uri,
+) -> Result<Json<UsageList>, Problem> {
+    let Filter { month } = parameters(&uri)?;
+    if month.as_deref().is_some_and(|month| !is_month(month)) {
+        return Err(Problem::field("month", "Give a month such as 2026-03."));
+    }
+    Ok(Json(UsageList { usage: api.gateway.store.usage(Some(&key.owner), month.as_deref()).await? }))
+}

@@ -1,0 +1,211 @@
+//! The provider's and the customers' identity on mails, pages and certificates.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use fairpost::Address;
+use fairpost::certificate::{self, Logo};
+use jiff::tz::TimeZone;
+use url::Url;
+
+use crate::config::{Config, Profile};
+use crate::i18n::Texts;
+use crate::model::{display_line, domain};
+
+/// Every invitation carries the logo, and must still fit Postfix's limit with the largest mail.
+const MAX_LOGO_BYTES: u64 = 100_000;
+const MAX_TEXT_CHARS: usize = 100;
+const DEFAULT_COLOR: [u8; 3] = [0x0b, 0x57, 0xc2];
+
+/// The brands of the provider and of its customer domains.
+pub struct Brands {
+    provider: Arc<Brand>,
+    domains: BTreeMap<String, Arc<Brand>>,
+}
+
+/// How one customer domain's mails look.
+pub struct Brand {
+    pub(crate) provider: Organization,
+    /// None if the domain has no name of its own.
+    pub(crate) customer: Option<Organization>,
+    pub(crate) color: [u8; 3],
+    pub(crate) help: String,
+    privacy_url: Option<String>,
+    legal_url: Option<String>,
+    pub(crate) zone: TimeZone,
+    pub(crate) certificate_zone: certificate::TimeZone,
+}
+
+#[derive(Clone)]
+pub(crate) struct Organization {
+    pub(crate) name: String,
+    pub(crate) logo: Option<Logo>,
+}
+
+impl Brands {
+    /// Reads the logos, and checks all values.
+    ///
+    /// # Errors
+    ///
+    /// Names the key that is wrong.
+    pub fn open(config: &Config) -> anyhow::Result<Self> {
+        let default = Brand {
+            provider: Organization { name: config.domain.clone(), logo: None },
+            customer: None,
+            color: DEFAULT_COLOR,
+            help: format!("postmaster@{}", config.domain),
+            privacy_url: None,
+            legal_url: None,
+            zone: TimeZone::UTC,
+            certificate_zone: certificate::TimeZone::default(),
+        };
+        let provider = || {
+            let own = Organization::read(&config.provider, &config.domain)?;
+            anyhow::Ok(Brand {
+                provider: own.unwrap_or_else(|| default.provider.clone()),
+                ..default.with(&config.provider)?
+            })
+        };
+        let provider = Arc::new(provider().context("[provider]")?);
+        let domains = config.domains.iter().map(|(domain, profile)| {
+            let brand = || {
+                anyhow::Ok(Brand {
+                    customer: Organization::read(profile, domain)?,
+                    ..provider.with(profile)?
+                })
+            };
+            Ok((
+                domain.to_ascii_lowercase(),
+                Arc::new(brand().with_context(|| format!("[domains.{domain:?}]"))?),
+            ))
+        });
+        let domains = domains.collect::<anyhow::Result<_>>()?;
+        Ok(Self { provider, domains })
+    }
+
+    /// The brand of a customer's mails. Without a sender, as for mails from other providers, the provider's own.
+    pub(crate) fn of(&self, sender: Option<&Address>) -> &Arc<Brand> {
+        sender
+            .and_then(|sender| self.domains.get(&domain(sender).to_ascii_lowercase()))
+            .unwrap_or(&self.provider)
+    }
+}
+
+impl Brand {
+    /// This brand with what a profile sets besides name and logo.
+    fn with(&self, profile: &Profile) -> anyhow::Result<Self> {
+        let link = |key: &str, own: &Option<String>, inherited: &Option<String>| {
+            let own = own
+                .as_deref()
+                .map(|text| web_url(text).with_context(|| format!("{key}: {text:?} is no https:// URL")));
+            anyhow::Ok(own.transpose()?.or_else(|| inherited.clone()))
+        };
+        let (zone, certificate_zone) = match &profile.time_zone {
+            Some(name) => {
+                let certificate_zone = certificate::TimeZone::new(name).context("time_zone")?;
+                (TimeZone::get(name).context("time_zone")?, certificate_zone)
+            }
+            None => (self.zone.clone(), self.certificate_zone.clone()),
+        };
+        let help = profile.help.as_deref().map(|help| line("help", help)).transpose()?;
+        Ok(Self {
+            provider: self.provider.clone(),
+            customer: None,
+            color: profile.color.as_deref().map_or(Ok(self.color), color)?,
+            help: help.unwrap_or_else(|| self.help.clone()),
+            privacy_url: link("privacy_url", &profile.privacy_url, &self.privacy_url)?,
+            legal_url: link("legal_url", &profile.legal_url, &self.legal_url)?,
+            zone,
+            certificate_zone,
+        })
+    }
+
+    /// Whose name and logo stand at the top.
+    pub(crate) fn heading(&self) -> &Organization {
+        self.customer.as_ref().unwrap_or(&self.provider)
+    }
+
+    pub(crate) fn css_color(&self) -> String {
+        format!("#{}", hex::encode(self.color))
+    }
+
+    /// Black or white, whichever is more legible on the colour. Its contrast is at least 4.5 (WCAG 2).
+    pub(crate) fn css_text_color(&self) -> &'static str {
+        let [red, green, blue] = self.color.map(|channel| match f64::from(channel) / 255.0 {
+            low if low <= 0.04045 => low / 12.92,
+            high => ((high + 0.055) / 1.055).powf(2.4),
+        });
+        if 0.2126 * red + 0.7152 * green + 0.0722 * blue > 0.179 { "#000000" } else { "#ffffff" }
+    }
+
+    /// Where the help contact leads, if it is a URL or a mail address.
+    pub(crate) fn help_url(&self) -> Option<String> {
+        web_url(&self.help).or_else(|| Some(format!("mailto:{}", Address::parse(&self.help).ok()?)))
+    }
+
+    /// The legal links, with their labels.
+    pub(crate) fn links(&self, texts: &Texts) -> Vec<(String, &str)> {
+        let links = [("label-privacy", &self.privacy_url), ("label-legal", &self.legal_url)];
+        links.into_iter().filter_map(|(id, url)| Some((texts.get(id), url.as_deref()?))).collect()
+    }
+
+    /// The provider and the customer, as the certificate takes them.
+    pub(crate) fn for_certificate(&self, texts: &Texts) -> (certificate::Brand, Option<certificate::Brand>) {
+        let brand = |Organization { name, logo }: &Organization| {
+            let brand = certificate::Brand::new(name).with_color(self.color);
+            logo.iter().cloned().fold(brand, certificate::Brand::with_logo)
+        };
+        let provider = brand(&self.provider).with_help(&self.help);
+        let provider =
+            self.links(texts).iter().fold(provider, |brand, (label, url)| brand.with_link(label, *url));
+        (provider, self.customer.as_ref().map(brand))
+    }
+}
+
+impl Organization {
+    /// None if the profile has neither a name nor a logo.
+    fn read(profile: &Profile, default_name: &str) -> anyhow::Result<Option<Self>> {
+        if profile.name.is_none() && profile.logo.is_none() {
+            return Ok(None);
+        }
+        let logo = profile
+            .logo
+            .as_deref()
+            .map(|path| logo(path).with_context(|| format!("logo: {}", path.display())));
+        Ok(Some(Self {
+            name: line("name", profile.name.as_deref().unwrap_or(default_name))?,
+            logo: logo.transpose()?,
+        }))
+    }
+}
+
+fn logo(path: &Path) -> anyhow::Result<Logo> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(MAX_LOGO_BYTES + 1).read_to_end(&mut bytes)?;
+    ensure!(
+        bytes.len() as u64 <= MAX_LOGO_BYTES,
+        "it has more than {} kB, and goes with every mail: save it as PNG or JPEG, about 400 pixels wide",
+        MAX_LOGO_BYTES / 1000
+    );
+    Ok(Logo::new(bytes)?)
+}
+
+fn line(key: &str, text: &str) -> anyhow::Result<String> {
+    ensure!(
+        !text.trim().is_empty() && display_line(text, MAX_TEXT_CHARS).split(' ').eq(text.split_whitespace()),
+        "{key}: {text:?} must have 1 to {MAX_TEXT_CHARS} characters, none of them a control or direction mark"
+    );
+    Ok(display_line(text, MAX_TEXT_CHARS))
+}
+
+fn color(text: &str) -> anyhow::Result<[u8; 3]> {
+    let channels = text.strip_prefix('#').and_then(|digits| hex::decode(digits).ok()?.try_into().ok());
+    channels.with_context(|| format!("color: {text:?} is no colour such as \"#0b57c2\""))
+}
+
+fn web_url(text: &str) -> Option<String> {
+    Url::parse(text).ok().filter(|url| matches!(url.scheme(), "https" | "http")).map(String::from)
+}

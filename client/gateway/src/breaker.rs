@@ -1,0 +1,54 @@
+//! A circuit breaker. Without it, calls that wait for a dead service would take all places in the task queue.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::bail;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+/// How long a call waits for the outcome of another one's probe.
+const PROBE_WAIT: Duration = Duration::from_secs(1);
+
+/// After a failure, one call at a time probes the service, and the others fail quickly.
+#[derive(Default)]
+pub(crate) struct Breaker {
+    is_open: AtomicBool,
+    probe: Mutex<()>,
+}
+
+impl Breaker {
+    pub(crate) async fn call<T>(&self, call: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        let mut probe = None;
+        if self.is_open.load(Ordering::Relaxed) {
+            probe = timeout(PROBE_WAIT, self.probe.lock()).await.ok();
+            match (self.is_open.load(Ordering::Relaxed), &probe) {
+                (false, _) => probe = None,
+                (true, None) => bail!("the last try failed, and another one is under way"),
+                (true, Some(_)) => {}
+            }
+        }
+        let result = call.await;
+        self.is_open.store(result.is_err(), Ordering::Relaxed);
+        drop(probe);
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn one_call_probes_a_failed_service() {
+        let breaker = Breaker::default();
+        breaker.call::<()>(async { bail!("down") }).await.unwrap_err();
+        let mut hanging = Box::pin(breaker.call::<()>(std::future::pending()));
+        assert!((&mut hanging).now_or_never().is_none());
+        assert!(breaker.call(async { Ok(()) }).await.is_err());
+        drop(hanging);
+        breaker.call(async { Ok(()) }).await.unwrap();
+    }
+}

@@ -1,0 +1,304 @@
+//! A mail's options: what its sender asks for, in header fields or by the API, and what the configuration adds.
+
+use std::collections::BTreeMap;
+
+use fairpost::{Address, Span, seal};
+use unicode_normalization::UnicodeNormalization as _;
+
+use super::Refusal;
+use super::header::Header;
+use crate::config::Config;
+use crate::model::{Delay, Factor, MAX_REMINDERS, MailOptions, display_line, normalize_passphrase};
+
+const MIN_PASSPHRASE_CHARS: usize = 6;
+const MAX_VALUE_CHARS: usize = 200;
+const MAX_NAME_CHARS: usize = 80;
+const MAX_CLAIMS: usize = 10;
+const MAX_METADATA_KEYS: usize = 50;
+const MAX_METADATA_KEY_CHARS: usize = 40;
+const MAX_METADATA_VALUE_CHARS: usize = 500;
+
+/// What a sender asks for. What is not set comes from the mail's header, else from the configuration.
+#[derive(Debug, Default)]
+pub struct Requested {
+    /// How many days the recipient has to accept.
+    pub days: Option<u32>,
+    /// When reminders go out.
+    pub reminders: Option<Vec<Delay>>,
+    /// The second factor. An empty passphrase has the gateway choose one.
+    pub factor: Option<Factor>,
+    /// What gives way if a mail has a second factor and its recipient a card.
+    pub waive: Option<Waiver>,
+    /// Whether the sender gets notifications by mail.
+    pub notify: Option<bool>,
+    /// The sender's own reference.
+    pub reference: Option<String>,
+    /// The sender's own keys and values.
+    pub metadata: BTreeMap<String, String>,
+}
+
+/// A recipient's own key and a second factor exclude each other. This one is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Waiver {
+    /// The mail is sealed to a one-time key, and opens on this gateway's pages.
+    Card,
+    /// The mail is sealed to the card, without a second factor.
+    Factor,
+}
+
+/// An option by its two names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OptionName {
+    /// The header field.
+    pub header: &'static str,
+    /// The API's field.
+    pub field: &'static str,
+}
+
+const DAYS: OptionName = OptionName { header: "Fairpost-Days", field: "days" };
+const REMINDERS: OptionName = OptionName { header: "Fairpost-Reminders", field: "reminders" };
+const PASSPHRASE: OptionName = OptionName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
+const SMS: OptionName = OptionName { header: "Fairpost-SMS", field: "factor.sms" };
+const OIDC: OptionName = OptionName { header: "Fairpost-OIDC", field: "factor.oidc" };
+pub(super) const WAIVE: OptionName = OptionName { header: "Fairpost-Waive", field: "waive" };
+const NOTIFY: OptionName = OptionName { header: "Fairpost-Notify", field: "notify" };
+const REFERENCE: OptionName = OptionName { header: "Fairpost-Reference", field: "reference" };
+const METADATA: OptionName = OptionName { header: "metadata", field: "metadata" };
+const HEADERS: [OptionName; 8] = [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE];
+
+impl OptionName {
+    /// The problem goes back to the sender and into Postfix's log, so it never quotes a secret.
+    pub(super) fn refuse(self, problem: impl Into<String>) -> Refusal {
+        Refusal::Option { name: self, problem: problem.into() }
+    }
+}
+
+/// What is settled for a mail before its recipient's card is known.
+pub(super) struct Resolved {
+    pub(super) lifetime: Span,
+    pub(super) waive: Option<Waiver>,
+    pub(super) options: MailOptions,
+    /// Why the factor that the sender's domain requires can't be had. It counts unless the factor is waived.
+    pub(super) missing_factor: Option<Refusal>,
+}
+
+impl Requested {
+    /// Adds what the mail's header asks for. A misspelt field is refused: it may have been meant to protect the mail.
+    pub(super) fn with_header(mut self, header: &Header) -> Result<Self, Refusal> {
+        let (mut seen, mut has_factor) = (Vec::new(), false);
+        for (field, value) in header.options() {
+            let Some(name) = HEADERS.into_iter().find(|name| name.header.eq_ignore_ascii_case(field)) else {
+                return Err(Refusal::UnknownOption { known: HEADERS.map(|name| name.header).join(", ") });
+            };
+            let is_factor = [PASSPHRASE, SMS, OIDC].contains(&name);
+            if seen.contains(&name) || (is_factor && has_factor) {
+                return Err(name.refuse(if is_factor {
+                    "a mail has one second factor"
+                } else {
+                    "it is there twice"
+                }));
+            }
+            seen.push(name);
+            has_factor |= is_factor;
+            self.add(name, value.trim()).map_err(|problem| name.refuse(problem))?;
+        }
+        Ok(self)
+    }
+
+    fn add(&mut self, name: OptionName, value: &str) -> Result<(), String> {
+        let word = value.to_ascii_lowercase();
+        match (name, word.as_str()) {
+            (DAYS, _) => {
+                _ = self
+                    .days
+                    .get_or_insert(value.parse().map_err(|_| "it must be a number of days, such as 14")?)
+            }
+            (REMINDERS, "none") => _ = self.reminders.get_or_insert_default(),
+            (REMINDERS, _) => {
+                _ = self.reminders.get_or_insert(value.split(',').map(str::parse).collect::<Result<_, _>>()?)
+            }
+            (PASSPHRASE, _) => {
+                let passphrase = if word == "generate" { String::new() } else { value.to_owned() };
+                self.factor.get_or_insert(Factor::Passphrase { passphrase, is_generated: false });
+            }
+            (SMS, _) => _ = self.factor.get_or_insert(Factor::Sms { number: value.to_owned() }),
+            (OIDC, _) => {
+                let mut parts = value.split(';').map(str::trim).filter(|part| !part.is_empty());
+                let provider = parts.next().unwrap_or_default().to_owned();
+                let claim = |part: &str| {
+                    part.split_once('=')
+                        .map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned()))
+                };
+                let claims = parts
+                    .map(claim)
+                    .collect::<Option<_>>()
+                    .ok_or("write it as NAME; claim=value; claim=value")?;
+                self.factor.get_or_insert(Factor::Oidc { provider, claims });
+            }
+            (WAIVE, "card") => _ = self.waive.get_or_insert(Waiver::Card),
+            (WAIVE, "factor") => _ = self.waive.get_or_insert(Waiver::Factor),
+            (WAIVE, _) => return Err("it must be card or factor".to_owned()),
+            (NOTIFY, "yes" | "no") => _ = self.notify.get_or_insert(word == "yes"),
+            (NOTIFY, _) => return Err("it must be yes or no".to_owned()),
+            _ => _ = self.reference.get_or_insert_with(|| value.to_owned()),
+        }
+        Ok(())
+    }
+
+    /// Checks all of it, and fills in the defaults of the sender's domain.
+    pub(super) fn resolve(
+        self,
+        config: &Config,
+        max_days: u32,
+        sender: &Address,
+        recipient: &Address,
+    ) -> Result<Resolved, Refusal> {
+        let days = self.days.or_else(|| config.setting(sender, |profile| profile.days));
+        if days.is_some_and(|days| !(1..=max_days).contains(&days)) {
+            return Err(DAYS.refuse(format!("the recipient can have 1 to {max_days} days to accept")));
+        }
+        let lifetime = days
+            .map_or(seal::Options::default().lifetime, |days| Span::from_seconds(u64::from(days) * 86_400));
+        let is_in_time = |delay: &Delay| delay.span().millis() < lifetime.millis();
+        if self.reminders.as_ref().is_some_and(|own| own.len() > MAX_REMINDERS || !own.iter().all(is_in_time))
+        {
+            return Err(REMINDERS
+                .refuse(format!("a mail has at most {MAX_REMINDERS} reminders, all before its deadline")));
+        }
+        let mut reminders = self
+            .reminders
+            .or_else(|| config.setting(sender, |profile| profile.reminders.clone()))
+            .unwrap_or_default();
+        reminders.retain(is_in_time);
+        reminders.sort();
+        reminders.dedup();
+
+        let is_silent =
+            self.notify.or_else(|| config.setting(sender, |profile| profile.notify)) == Some(false);
+        let checked = |factor| check_factor(factor, config, recipient, is_silent);
+        let (factor, missing_factor) = match (self.factor, default_factor(config, sender)) {
+            (Some(own), _) => (Some(checked(own)?), None),
+            (None, Some(default)) => {
+                checked(default).map_or_else(|refusal| (None, Some(refusal)), |factor| (Some(factor), None))
+            }
+            (None, None) => (None, None),
+        };
+        if self.reference.as_ref().is_some_and(|reference| !is_line(reference, 1, MAX_VALUE_CHARS)) {
+            return Err(REFERENCE.refuse(format!("it must be one line of 1 to {MAX_VALUE_CHARS} characters")));
+        }
+        let fits = |(key, value): (&String, &String)| {
+            is_line(key, 1, MAX_METADATA_KEY_CHARS) && value.chars().count() <= MAX_METADATA_VALUE_CHARS
+        };
+        if self.metadata.len() > MAX_METADATA_KEYS || !self.metadata.iter().all(fits) {
+            return Err(METADATA.refuse(format!(
+                "it has at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with values of at most \
+                 {MAX_METADATA_VALUE_CHARS}"
+            )));
+        }
+        let (reference, metadata) = (self.reference, self.metadata);
+        let options =
+            MailOptions { reminders, factor, is_silent, reference, metadata, ..MailOptions::default() };
+        Ok(Resolved { lifetime, waive: self.waive, options, missing_factor })
+    }
+}
+
+fn default_factor(config: &Config, sender: &Address) -> Option<Factor> {
+    match config.setting(sender, |profile| profile.factor.as_deref())? {
+        "passphrase" => Some(Factor::Passphrase { passphrase: String::new(), is_generated: false }),
+        "sms" => Some(Factor::Sms { number: String::new() }),
+        other => {
+            Some(Factor::Oidc { provider: other.strip_prefix("oidc:")?.to_owned(), claims: BTreeMap::new() })
+        }
+    }
+}
+
+fn check_factor(
+    factor: Factor,
+    config: &Config,
+    recipient: &Address,
+    is_silent: bool,
+) -> Result<Factor, Refusal> {
+    let name = match &factor {
+        Factor::Passphrase { .. } => PASSPHRASE,
+        Factor::Sms { .. } => SMS,
+        Factor::Oidc { .. } => OIDC,
+    };
+    let expect = |condition: bool, problem: &str| if condition { Ok(()) } else { Err(name.refuse(problem)) };
+    expect(
+        config.pickup_url().is_some(),
+        "this provider has no pickup pages, on which a second factor is checked",
+    )?;
+    match factor {
+        Factor::Passphrase { passphrase, .. } if passphrase.is_empty() => {
+            expect(
+                !is_silent,
+                "a generated passphrase comes by notification, and those are off: give one of your own",
+            )?;
+            Ok(Factor::generated_passphrase())
+        }
+        Factor::Passphrase { ref passphrase, .. } => {
+            let is_usable = is_line(&normalize_passphrase(passphrase), MIN_PASSPHRASE_CHARS, MAX_VALUE_CHARS);
+            expect(
+                is_usable,
+                &format!(
+                    "it must have {MIN_PASSPHRASE_CHARS} to {MAX_VALUE_CHARS} characters besides spaces and hyphens"
+                ),
+            )?;
+            Ok(factor)
+        }
+        Factor::Sms { number } => {
+            expect(config.sms.is_some(), "this provider sends no SMS")?;
+            let number = phone_number(&number);
+            let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 45 67";
+            Ok(Factor::Sms { number: number.ok_or_else(|| name.refuse(problem))? })
+        }
+        Factor::Oidc { provider, mut claims } => {
+            let known = config.oidc.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            let provider = config.oidc.keys().find(|known| known.eq_ignore_ascii_case(&provider)).cloned();
+            let provider = provider.ok_or_else(|| {
+                name.refuse(format!("it must name one of this provider's logins: [{known}]"))
+            })?;
+            let are_usable = claims
+                .iter()
+                .all(|(name, value)| is_line(name, 1, MAX_VALUE_CHARS) && is_line(value, 1, MAX_VALUE_CHARS));
+            expect(
+                are_usable && claims.len() <= MAX_CLAIMS,
+                &format!("it has at most {MAX_CLAIMS} claims, each with a value"),
+            )?;
+            if claims.is_empty() {
+                claims.insert("email".to_owned(), recipient.to_string());
+            }
+            // Many providers let anybody enter any address.
+            if claims.contains_key("email") {
+                claims.entry("email_verified".to_owned()).or_insert_with(|| "true".to_owned());
+            }
+            Ok(Factor::Oidc { provider, claims })
+        }
+    }
+}
+
+/// A number as people write it, in E.164 form.
+fn phone_number(typed: &str) -> Option<String> {
+    let typed =
+        display_line(typed, MAX_VALUE_CHARS).replace("(0)", "").replace([' ', '-', '.', '/', '(', ')'], "");
+    let digits = typed.strip_prefix('+').or_else(|| typed.strip_prefix("00"))?;
+    let is_number = (7..=15).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
+    (is_number && !digits.starts_with('0')).then(|| format!("+{digits}"))
+}
+
+fn is_line(text: &str, min_chars: usize, max_chars: usize) -> bool {
+    (min_chars..=max_chars).contains(&text.chars().count()) && !text.chars().any(char::is_control)
+}
+
+/// The display name as it may be shown beside the sender's address; none if it imitates another address.
+pub(super) fn display_name(name: &str, sender: &Address) -> Option<String> {
+    let name = display_line(name, MAX_NAME_CHARS);
+    // NFKC turns the wide and the small at sign into the usual one.
+    let folded = name.nfkc().collect::<String>().to_lowercase();
+    if folded.trim_matches(['\'', '"', '<', '>']).eq_ignore_ascii_case(sender.as_str()) {
+        return Some(String::new());
+    }
+    let is_address = folded.split_once('@').is_some_and(|(_, domain)| domain.contains(['.', '\u{3002}']));
+    (!is_address).then_some(name)
+}

@@ -1,0 +1,114 @@
+//! Texts and logos, the seal, and the services behind second factors.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio::time::timeout;
+
+use super::{Check, Finding, Level};
+use crate::Config;
+use crate::brand::Brands;
+use crate::clusters::Clusters;
+use crate::gateway::check_days;
+use crate::i18n::Catalog;
+use crate::oidc::OpenIdProvider;
+use crate::seal::Seal;
+use crate::sms::SmsService;
+
+/// A seal's certificate that expires within so many days is to be renewed.
+const SEAL_RENEWAL_DAYS: u64 = 30;
+
+pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
+    let mut checks = vec![profiles(config)];
+    checks.extend(texts(config));
+    if let Some(settings) = &config.seal {
+        checks.push(seal(settings, patience).await);
+    }
+    if let Some(settings) = &config.sms {
+        let check = Check { name: "sms", subject: "" };
+        checks.push(match SmsService::open(settings) {
+            Ok(_) => check.is(
+                Level::Note,
+                "the service was not called",
+                "send yourself a mail with Fairpost-SMS to try it",
+            ),
+            Err(error) => check.fails(format!("{error:#}"), "fix the table [sms]"),
+        });
+    }
+    for (name, settings) in &config.oidc {
+        let check = Check { name: "oidc", subject: name };
+        let ask = async {
+            anyhow::Ok(
+                timeout(patience, OpenIdProvider::open(settings)?.check())
+                    .await
+                    .context("no answer in time")??,
+            )
+        };
+        checks.push(match ask.await {
+            Ok(()) => check.ok("its issuer answers; the client secret shows only at a login"),
+            Err(error) => check
+                .fails(format!("{error:#}"), "recipients who need this login can't accept until it works"),
+        });
+    }
+    checks
+}
+
+fn profiles(config: &Config) -> Finding {
+    let check = Check { name: "profiles", subject: "" };
+    // A cluster that can't be opened has a finding of its own.
+    let days = || {
+        Clusters::open(&config.clusters, &config.data)
+            .map_or(Ok(()), |clusters| check_days(config, &clusters))
+    };
+    match Brands::open(config).and_then(|_| days()) {
+        Ok(()) => check.ok("names, logos, links and deadlines can be used"),
+        Err(error) => check.fails(format!("{error:#}"), "the gateway does not start with this"),
+    }
+}
+
+fn texts(config: &Config) -> Vec<Finding> {
+    let catalog = match Catalog::open(config.texts.as_deref(), &config.language) {
+        Ok(catalog) => catalog,
+        Err(error) => {
+            return vec![
+                Check { name: "texts", subject: "" }
+                    .fails(format!("{error:#}"), "the gateway does not start with this"),
+            ];
+        }
+    };
+    let finding = |texts: &crate::i18n::Texts| {
+        let (missing, check) = (texts.missing(), Check { name: "texts", subject: texts.code() });
+        let found =
+            format!("{} texts are missing and shown in English, such as {}", missing.len(), missing.first()?);
+        Some(check.is(Level::Warning, found, "`fairpost-gateway texts` prints all"))
+    };
+    catalog.iter().filter_map(finding).collect()
+}
+
+async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
+    let check = Check { name: "seal", subject: "" };
+    let seal = match Seal::open(settings) {
+        Ok(seal) => seal,
+        Err(error) => {
+            return check
+                .fails(format!("{error:#}"), "fix the table [seal]: the gateway does not start with this");
+        }
+    };
+    if let Err(error) = timeout(patience, seal.check()).await.context("no answer in time").flatten() {
+        return check
+            .fails(format!("{error:#}"), "certificates wait until a seal can be made; nothing is lost");
+    }
+    let days = seal.expires().seconds().saturating_sub(fairpost::now().seconds()) / 86_400;
+    let found = format!("a trial seal by {:?} was made; its certificate has {days} days left", seal.name());
+    match settings.timestamp_url {
+        _ if days < SEAL_RENEWAL_DAYS => {
+            check.is(Level::Warning, found, "renew it: no certificate is written once it has expired")
+        }
+        None => check.is(
+            Level::Note,
+            found,
+            "without `timestamp_url`, readers can't validate a seal after its certificate has expired",
+        ),
+        Some(_) => check.ok(found),
+    }
+}

@@ -1,0 +1,115 @@
+//! `fairpost-gateway export` and `usage`.
+
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use clap::Args;
+use fairpost::Timestamp;
+use fairpost_gateway::Gateway;
+use fairpost_gateway::api::keys::read_owner;
+use fairpost_gateway::export::{Exported, export};
+use fairpost_gateway::model::parse_time;
+use fairpost_gateway::store::listing::MailFilter;
+use fairpost_gateway::store::usage::{self, is_month};
+use serde::Serialize;
+
+use super::show::Form;
+use super::{Configured, Exit, block_on};
+
+/// The version of the JSON forms.
+const VERSION: u32 = 1;
+
+/// Write a customer's certificates and proofs into a new directory, with an index for spreadsheets.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  fairpost-gateway export --out evidence --from 2026-01-01 example.org\n\n\
+    The files are not encrypted. Exits with 2 if one is missing, such as a certificate that can't be sealed now."
+)]
+pub(super) struct Export {
+    #[command(flatten)]
+    config: Configured,
+    /// A customer's address, or a customer domain.
+    owner: String,
+    /// The directory for the export; it must be empty, or not exist.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// Only mails submitted from this day (UTC) or time on.
+    #[arg(long, value_name = "DATE", value_parser = parse_time)]
+    from: Option<Timestamp>,
+    /// Only mails submitted before this day (UTC) or time.
+    #[arg(long, value_name = "DATE", value_parser = parse_time)]
+    before: Option<Timestamp>,
+    /// Leave out subjects and mails, also where they are still kept.
+    #[arg(long)]
+    without_content: bool,
+    #[command(flatten)]
+    form: Form,
+}
+
+#[derive(Serialize)]
+struct ExportReport {
+    version: u32,
+    #[serde(flatten)]
+    exported: Exported,
+}
+
+impl Export {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        // Also of a domain that is no customer any more: its evidence is still kept.
+        let owner = read_owner(&self.owner)?;
+        let filter =
+            MailFilter { created_from: self.from, created_before: self.before, ..MailFilter::default() };
+        let exported = block_on(Box::pin(async {
+            export(&*Gateway::open(config).await?, &owner, &filter, !self.without_content, &self.out).await
+        }))?;
+        let report = ExportReport { version: VERSION, exported };
+        self.form.print(&report, |ExportReport { exported, .. }| {
+            let missing: String =
+                exported.missing_files.iter().map(|file| format!("missing: {file}\n")).collect();
+            format!("exported {} mails of {owner} with {} files\n{missing}", exported.mails, exported.files)
+        })?;
+        Ok(if report.exported.missing_files.is_empty() { Exit::Done } else { Exit::Degraded })
+    }
+}
+
+/// Count mails and SMS by month and sender, for billing.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway usage --month 2026-03 -o json")]
+pub(super) struct Usage {
+    #[command(flatten)]
+    config: Configured,
+    /// A customer's address, or a customer domain [default: all].
+    owner: Option<String>,
+    /// Only this month (UTC), as 2026-03.
+    #[arg(long)]
+    month: Option<String>,
+    #[command(flatten)]
+    form: Form,
+}
+
+#[derive(Serialize)]
+struct UsageReport {
+    version: u32,
+    usage: Vec<usage::Usage>,
+}
+
+impl Usage {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        ensure!(self.month.as_deref().is_none_or(is_month), "--month takes a month such as 2026-03");
+        let (config, owner) = (self.config.read()?, self.owner.as_deref().map(read_owner).transpose()?);
+        let usage = block_on(Box::pin(async {
+            Ok(Gateway::open(config).await?.store.usage(owner.as_ref(), self.month.as_deref()).await?)
+        }))?;
+        self.form.print(&UsageReport { version: VERSION, usage }, |report| {
+            let line = |row: &usage::Usage| {
+                let sender =
+                    row.sender.clone().unwrap_or_else(|| format!("(erased senders of {})", row.domain));
+                format!("{:<7}  {:>8}  {:>8}  {sender}\n", row.month, row.mails, row.sms)
+            };
+            format!("{:<7}  {:>8}  {:>8}  SENDER\n", "MONTH", "MAILS", "SMS")
+                + &report.usage.iter().map(line).collect::<String>()
+        })?;
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,41 @@
+//! `fairpost-gateway init`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use fairpost_gateway::init::{self, Setup};
+
+use super::Exit;
+use super::show::print;
+
+/// Make keys and a configuration for a domain, and print the Postfix lines and DNS records.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway init --trust cluster.trust --ca ca example.org\n\n\
+    It overwrites nothing, and leaves Postfix as it is: the script install.sh that it writes changes that.")]
+pub(super) struct Init {
+    /// The customers' mail domain.
+    domain: String,
+    /// The cluster's trust file.
+    #[arg(long, value_name = "FILE")]
+    trust: PathBuf,
+    /// The directory of a CA that the cluster trusts [default: a new CA, which its operators have to add].
+    #[arg(long, value_name = "DIR")]
+    ca: Option<PathBuf>,
+    /// Where keys and configuration go.
+    #[arg(long, value_name = "DIR", default_value = "/etc/fairpost-gateway")]
+    dir: PathBuf,
+    /// Where the gateway keeps its database and files.
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/fairpost-gateway")]
+    data: PathBuf,
+    /// Where the recovery key goes.
+    #[arg(long, value_name = "FILE", default_value = "recovery.key")]
+    recovery_out: PathBuf,
+}
+
+impl Init {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let Self { domain, trust, ca, dir, data, recovery_out } = self;
+        print(&init::run(&Setup { domain, trust, ca, directory: dir, data, recovery_key: recovery_out })?)?;
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,28 @@
+//! `fairpost-gateway texts`.
+
+use anyhow::Context as _;
+use clap::Args;
+use fairpost::certificate::Language;
+use fairpost_gateway::i18n::built_in_file;
+
+use super::Exit;
+use super::show::print;
+
+/// Print the built-in texts of mails, pages and certificates, to override or translate them.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway texts en > texts/nl.ftl")]
+pub(super) struct Texts {
+    /// The language: en, de, es, fr or it.
+    #[arg(default_value = "en")]
+    language: String,
+}
+
+impl Texts {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let found = built_in_file(&self.language).zip(Language::from_code(&self.language));
+        let (own, certificate) =
+            found.with_context(|| format!("{:?} is not built in: start from en", self.language))?;
+        print(&format!("{own}\n{}", certificate.source()))?;
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,37 @@
+//! The tables `[provider]` and `[domains."DOMAIN"]`: identity, and defaults for mails.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Delay;
+
+/// What the provider sets for all customers, or for one customer domain. A domain inherits what it does not set.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Profile {
+    /// The name on mails, pages and certificates.
+    pub name: Option<String>,
+    /// A PNG or JPEG file.
+    pub logo: Option<PathBuf>,
+    /// The accent colour, as `#0b57c2`.
+    pub color: Option<String>,
+    /// Where recipients get help: a mail address, a URL or a phone number.
+    pub help: Option<String>,
+    /// The privacy statement.
+    pub privacy_url: Option<String>,
+    /// The legal notice, or the terms.
+    pub legal_url: Option<String>,
+    /// An IANA time zone, as `Europe/Rome`.
+    pub time_zone: Option<String>,
+    /// How many days recipients have to accept.
+    pub days: Option<u32>,
+    /// When reminders go out, counted from submission.
+    pub reminders: Option<Vec<Delay>>,
+    /// The second factor of mails that name none: `passphrase`, `sms`, `oidc:NAME` or `none`.
+    pub factor: Option<String>,
+    /// Whether senders get notifications by mail.
+    pub notify: Option<bool>,
+    /// Whether a mail's opening is kept after the first notification. For a customer domain only.
+    pub keep_content: bool,
+}

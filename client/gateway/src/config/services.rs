@@ -1,0 +1,84 @@
+//! The tables for evidence, and for the services behind the seal and the second factors.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The table `[evidence]`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Evidence {
+    /// Whether each mail gets a proof of posting. Servers of version 0.1.0 can't give one.
+    pub posting: bool,
+    /// How many days after a mail's deadline its evidence without content is kept; none: as long as the mail.
+    pub keep_days: Option<u32>,
+}
+
+impl Default for Evidence {
+    fn default() -> Self {
+        Self { posting: true, keep_days: None }
+    }
+}
+
+/// The table `[seal]`: the provider's PAdES seal on certificates.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Seal {
+    /// The seal's X.509 certificate, followed by those of its CAs, in PEM.
+    pub certificate: PathBuf,
+    /// Its RSA or P-256 key in PEM; mode 0600.
+    pub key: Option<PathBuf>,
+    /// Its key in an HSM.
+    pub pkcs11: Option<Pkcs11>,
+    /// An RFC 3161 time-stamp authority.
+    pub timestamp_url: Option<String>,
+}
+
+/// The table `[seal.pkcs11]`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Pkcs11 {
+    /// The HSM's shared library.
+    pub module: PathBuf,
+    /// The token's label.
+    pub token: String,
+    /// The key's label.
+    pub key: String,
+    /// A file with the user's PIN; mode 0600.
+    pub pin_file: PathBuf,
+}
+
+/// The table `[sms]`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Sms {
+    /// The provider's service, which gets `{"to": …, "text": …}` by POST.
+    pub url: String,
+    /// A file with its bearer token; mode 0600.
+    pub token_file: Option<PathBuf>,
+}
+
+/// A table `[oidc.NAME]`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Oidc {
+    /// The OpenID provider's issuer URL.
+    pub issuer: String,
+    /// What recipients know it as.
+    pub label: String,
+    /// The gateway's client id there.
+    pub client_id: String,
+    /// A file with the client secret; mode 0600.
+    pub client_secret_file: PathBuf,
+    /// The scopes to ask for, besides `openid`.
+    #[serde(default = "default_scopes")]
+    pub scopes: Vec<String>,
+    /// Claims that every login must have, such as `acr`.
+    #[serde(default)]
+    pub claims: BTreeMap<String, String>,
+}
+
+fn default_scopes() -> Vec<String> {
+    vec!["email".to_owned(), "profile".to_owned()]
+}

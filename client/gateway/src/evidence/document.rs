@@ -1,0 +1,163 @@
+//! Writes and seals one certificate, within a memory budget.
+
+use std::io::Read as _;
+
+use fairpost::authentication::Method;
+use fairpost::certificate::{self, Certificate, Event, EventKind};
+use fairpost::{Address, PostingProof, Proof, Timestamp};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::spawn_blocking;
+
+use crate::Gateway;
+use crate::files::Content;
+use crate::model::{Delivery, Mail, Stage, Step, TimelineEntry};
+
+/// How many MiB all certificates that are being made may take together: many large mails can be accepted at once.
+const MAX_MIB: u32 = 256;
+static MEMORY: Semaphore = Semaphore::const_new(MAX_MIB as usize);
+
+/// The exchange that a certificate is about.
+pub(super) struct Case<'c> {
+    pub(super) exchange: &'c str,
+    pub(super) cluster: &'c str,
+    language: &'c str,
+    /// The sender, and when she submitted it; none for a mail from another provider.
+    submission: Option<(&'c Address, Timestamp)>,
+    is_undeliverable: bool,
+}
+
+/// What goes into a certificate. Without `proof` it is one of posting.
+#[derive(Default)]
+pub(super) struct Parts {
+    pub(super) proof: Option<Proof>,
+    pub(super) posting: Option<PostingProof>,
+    pub(super) sealed: Option<Content>,
+    pub(super) opening: Option<Content>,
+}
+
+impl<'c> Case<'c> {
+    pub(super) fn of_mail(mail: &'c Mail) -> Self {
+        Self {
+            exchange: &mail.exchange,
+            cluster: &mail.cluster,
+            language: &mail.language,
+            submission: Some((&mail.sender, mail.created)),
+            is_undeliverable: mail.stage == Stage::Undeliverable,
+        }
+    }
+
+    pub(super) fn of_inbound(delivery: &'c Delivery) -> Self {
+        let Delivery { exchange, cluster, language, .. } = delivery;
+        Self { exchange, cluster, language, submission: None, is_undeliverable: false }
+    }
+}
+
+/// None if no retry would give a certificate. The proof is what counts, so that is only logged.
+pub(super) async fn write(
+    gateway: &Gateway,
+    case: &Case<'_>,
+    parts: Parts,
+) -> anyhow::Result<Option<Vec<u8>>> {
+    let give_up = |error: &dyn std::fmt::Display| {
+        tracing::error!(exchange = case.exchange, %error, "there is no certificate");
+        Ok(None)
+    };
+    let trust = match gateway.clusters.get(case.cluster) {
+        Ok(cluster) => cluster.trust(),
+        Err(error) => return give_up(&error),
+    };
+    let Parts { proof, posting, sealed, opening } = parts;
+    let size = |file: &Option<Content>| file.as_ref().map_or(Ok(0), Content::size);
+    // Each file, its encoding, and the PDF with it.
+    let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
+    let timeline = gateway.store.timeline(case.exchange).await?;
+    let submitted = case.submission.map(|(_, created)| Event::new(created, EventKind::Submitted));
+    let events: Vec<Event> = submitted.into_iter().chain(timeline.iter().map(event)).collect();
+    let method =
+        timeline.iter().rfind(|entry| entry.step == Step::Authenticated).map(|entry| method(&entry.detail));
+    let (brand, texts) = gateway.presentation(case.submission.map(|(sender, _)| sender), case.language);
+    let (page, will_be_sealed) = (gateway.config.verification_page(), gateway.seal.is_some());
+    let (is_undeliverable, is_inbound) = (case.is_undeliverable, case.submission.is_none());
+
+    let work = move || {
+        let (provider, customer) = brand.for_certificate(&texts);
+        let mut opening_bytes = Vec::new();
+        let mut certificate = match (&proof, &posting) {
+            (Some(proof), Some(posting)) => Certificate::new(proof, &trust).posting(posting),
+            (Some(proof), None) => Certificate::new(proof, &trust),
+            (None, Some(posting)) => Certificate::of_posting(posting, &trust),
+            (None, None) => anyhow::bail!("a certificate needs a proof"),
+        };
+        certificate = certificate.texts(texts.certificate()).events(&events).provider(&provider);
+        certificate = certificate.time_zone(&brand.certificate_zone).describe_mail();
+        if let Some(mut opening) = opening {
+            opening.read_to_end(&mut opening_bytes)?;
+            certificate = certificate.opening(&opening_bytes);
+        }
+        certificate = customer.iter().fold(certificate, Certificate::customer);
+        certificate = page.as_deref().into_iter().fold(certificate, Certificate::verification_page);
+        certificate = method.into_iter().fold(certificate, Certificate::authentication);
+        if is_undeliverable && proof.is_some() {
+            certificate = certificate.undeliverable();
+        }
+        if is_inbound {
+            certificate = certificate.for_recipient();
+        }
+        if will_be_sealed {
+            certificate = certificate.to_be_sealed();
+        }
+        Ok(match sealed.map(|sealed| certificate.write_with_mail(sealed)) {
+            None | Some(Err(certificate::Error::TooLong)) => certificate.write(),
+            Some(written) => written,
+        })
+    };
+    match (spawn_blocking(work).await??, &gateway.seal) {
+        (Ok(pdf), Some(seal)) => seal.apply(pdf).await.map(Some),
+        (Ok(pdf), None) => Ok(Some(pdf)),
+        (Err(error), _) => give_up(&error),
+    }
+}
+
+fn event(entry: &TimelineEntry) -> Event {
+    let event = |kind| Event::new(entry.at, kind);
+    match entry.step {
+        Step::Invited => event(EventKind::InvitationSent),
+        Step::Bounced => event(EventKind::InvitationBounced).with_detail(&entry.detail),
+        Step::Delayed => event(EventKind::InvitationDelayed).with_detail(&entry.detail),
+        Step::Reminded => event(EventKind::ReminderSent),
+        Step::CodeSent => event(EventKind::CodeSent),
+        Step::SmsSent => event(EventKind::SmsCodeSent),
+        Step::Authenticated => event(EventKind::Authenticated),
+    }
+}
+
+/// The method that the name of a second factor, or none, stands for.
+pub(crate) fn method(factor: &str) -> Method {
+    match factor {
+        "passphrase" => Method::Passphrase,
+        "sms" => Method::SmsCode,
+        "oidc" => Method::OpenIdConnect,
+        _ => Method::EmailCode,
+    }
+}
+
+/// Waits until so many bytes of the budget are free. What is larger than the budget gets all of it.
+async fn reserve(bytes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
+    let wanted = u32::try_from(bytes >> 20).unwrap_or(MAX_MIB).saturating_add(1).min(MAX_MIB);
+    Ok(MEMORY.acquire_many(wanted).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn large_certificates_wait_for_room() {
+        let all = reserve(u64::MAX).await.unwrap();
+        assert!(reserve(0).now_or_never().is_none());
+        drop(all);
+        drop(reserve(0).await.unwrap());
+    }
+}

@@ -1,0 +1,169 @@
+//! Proofs of posting, and delivery certificates.
+//!
+//! | certificate | has | is kept |
+//! |---|---|---|
+//! | of posting | the proof of posting, and for the sender's first notification the opening | not |
+//! | whole | both proofs, the time line, and the mail if it was accepted or its opening is kept | for `keep_days` |
+//! | without content | both proofs and the time line | for `evidence.keep_days` |
+//!
+//! # Guarantees
+//!
+//! - Where a seal is configured, no certificate is stored or sent without it. One that can't be sealed now is written
+//!   again by whoever needs it next.
+//! - A recipient gets the whole certificate only if the verdict is *Released*.
+
+mod document;
+
+use std::io::Read as _;
+
+use anyhow::Context as _;
+use fairpost::client;
+use fairpost::{Identity, PostingProof, Proof, SealedMail};
+
+use crate::Gateway;
+use crate::clusters::Cluster;
+use crate::files::Content;
+use crate::model::{Delivery, Mail, Stage};
+pub(crate) use document::method;
+use document::{Case, Parts};
+
+/// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
+const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
+
+/// Has the cluster confirm a mail's posting, and stores the proof.
+pub(crate) async fn take_posting(
+    gateway: &Gateway,
+    mail: &Mail,
+    cluster: &Cluster,
+    sender: &Identity,
+    header: &SealedMail,
+) -> anyhow::Result<()> {
+    let answer = cluster.ask_guarded(Box::pin(cluster.client.post(sender, header))).await;
+    let posting = match answer.context("the proof of posting")? {
+        Err(client::Error::Rejected(rejection)) if rejection.reason == client::Reason::Certificate => {
+            tracing::warn!(mail = mail.id, "the cluster gives no proof of posting: {}", rejection.message);
+            return Ok(());
+        }
+        answer => answer?,
+    };
+    let posted = posting.verify(&cluster.trust())?.time;
+    Ok(gateway.store.add_posting(mail, posted, &posting.to_bytes()).await?)
+}
+
+/// A certificate of posting.
+pub(crate) struct PostingCertificate {
+    pub(crate) pdf: Vec<u8>,
+    pub(crate) has_opening: bool,
+}
+
+/// Writes a mail's certificate of posting, with its opening if that is wanted, stored and small. None without a proof
+/// of posting.
+pub(crate) async fn posting_certificate(
+    gateway: &Gateway,
+    mail: &Mail,
+    with_opening: bool,
+) -> anyhow::Result<Option<PostingCertificate>> {
+    let case = Case::of_mail(mail);
+    let Some(posting) = posting(gateway, &case).await? else { return Ok(None) };
+    let opening = if with_opening { small_opening(gateway, mail).await? } else { None };
+    let has_opening = opening.is_some();
+    let pdf = document::write(gateway, &case, Parts { posting: Some(posting), opening, ..Parts::default() })
+        .await?;
+    Ok(pdf.map(|pdf| PostingCertificate { pdf, has_opening }))
+}
+
+/// A mail's whole certificate, or what is left of it once the mail is archived. It is written if it is missing. None
+/// if the mail has no verdict.
+pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Content>> {
+    if mail.is_archived {
+        return certificate_without_content(gateway, mail).await;
+    }
+    let (files, name) = (gateway.store.files(), mail.certificate_file());
+    if let Some(stored) = files.read(&name).await? {
+        return Ok(Some(stored));
+    }
+    let Some(mut parts) = proofs(gateway, mail).await? else { return Ok(None) };
+    if mail.stage != Stage::Accepted && gateway.config.keeps_content(&mail.sender) {
+        parts.opening = small_opening(gateway, mail).await?;
+    }
+    parts.sealed = files.read(&mail.sealed_file()).await?;
+    write_and_store(gateway, &Case::of_mail(mail), parts, &name).await
+}
+
+/// The same without subject, attachments, sealed mail and opening.
+pub(crate) async fn certificate_without_content(
+    gateway: &Gateway,
+    mail: &Mail,
+) -> anyhow::Result<Option<Content>> {
+    let name = mail.evidence_file();
+    if let Some(stored) = gateway.store.files().read(&name).await? {
+        return Ok(Some(stored));
+    }
+    let Some(parts) = proofs(gateway, mail).await? else { return Ok(None) };
+    write_and_store(gateway, &Case::of_mail(mail), parts, &name).await
+}
+
+/// Writes the certificates that are stored for a mail that has ended, unless they are there.
+pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
+    certificate(gateway, mail).await?;
+    // Now rather than in `keep_days`, so that its time stamp is of the time.
+    if gateway.config.evidence.keep_days.is_some() {
+        certificate_without_content(gateway, mail).await?;
+    }
+    Ok(())
+}
+
+/// The recipient's copy for a customer's mail; none before the mail has ended here.
+pub(crate) async fn recipient_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Content>> {
+    match mail.stage {
+        Stage::Sealed | Stage::Sent => Ok(None),
+        Stage::Accepted => certificate(gateway, mail).await,
+        _ => certificate_without_content(gateway, mail).await,
+    }
+}
+
+/// Writes and stores the recipient's copy for a mail from another provider.
+pub(crate) async fn inbound_certificate(
+    gateway: &Gateway,
+    delivery: &Delivery,
+    proof: Proof,
+) -> anyhow::Result<Option<Content>> {
+    let sealed = gateway.store.files().read(&delivery.sealed_file()).await?;
+    let parts = Parts { proof: Some(proof), sealed, ..Parts::default() };
+    write_and_store(gateway, &Case::of_inbound(delivery), parts, &delivery.certificate_file()).await
+}
+
+async fn write_and_store(
+    gateway: &Gateway,
+    case: &Case<'_>,
+    parts: Parts,
+    name: &str,
+) -> anyhow::Result<Option<Content>> {
+    let Some(pdf) = document::write(gateway, case, parts).await? else { return Ok(None) };
+    gateway.store.files().put(name, pdf).await?;
+    gateway.store.files().read(name).await
+}
+
+/// None if the mail has no verdict.
+async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Parts>> {
+    // The proof is stored before the stage changes, and only the stage says whether the mail was undeliverable.
+    let file = if mail.stage.is_end() { gateway.store.files().read(&mail.proof_file()).await? } else { None };
+    let Some(mut file) = file else { return Ok(None) };
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    let posting = posting(gateway, &Case::of_mail(mail)).await?;
+    Ok(Some(Parts { proof: Some(Proof::parse(&bytes)?), posting, ..Parts::default() }))
+}
+
+async fn posting(gateway: &Gateway, case: &Case<'_>) -> anyhow::Result<Option<PostingProof>> {
+    let (stored, cluster) =
+        (gateway.store.posting(case.exchange).await?, gateway.clusters.get(case.cluster).ok());
+    let parse =
+        |(bytes, cluster): (Vec<u8>, &Cluster)| PostingProof::parse_for(&bytes, cluster.trust().cluster());
+    Ok(stored.zip(cluster).map(parse).transpose()?)
+}
+
+async fn small_opening(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Content>> {
+    let opening = gateway.store.files().read(&mail.opening_file()).await?;
+    Ok(opening.filter(|opening| opening.size().is_ok_and(|size| size <= MAX_EMBEDDED_OPENING)))
+}

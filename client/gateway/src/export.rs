@@ -1,0 +1,159 @@
+//! Writes a customer's evidence into a directory: one directory for each mail, the trust files, and `index.csv`.
+//!
+//! The index gets its name last, so an export that was interrupted has none.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use fairpost::{Timestamp, trust};
+use serde::Serialize;
+
+use crate::files::Content;
+use crate::model::{Mail, Owner, display_line};
+use crate::store::listing::MailFilter;
+use crate::store::millis;
+use crate::{Gateway, evidence};
+
+const PAGE: u32 = 100;
+const COLUMNS: [&str; 13] = [
+    "id",
+    "from",
+    "to",
+    "subject",
+    "reference",
+    "stage",
+    "submitted",
+    "posted",
+    "deadline",
+    "decided",
+    "exchange",
+    "directory",
+    "files",
+];
+
+/// What was exported.
+#[derive(Debug, Default, Serialize)]
+pub struct Exported {
+    /// Mails.
+    pub mails: u64,
+    /// Their certificates, proofs and openings.
+    pub files: u64,
+    /// Files that a mail should have, and that could not be read or written, each with the reason.
+    pub missing_files: Vec<String>,
+}
+
+/// Exports the mails of `owner` that pass `filter` into `directory`, which must be empty or missing. Without content,
+/// neither index nor files tell a mail's subject or text.
+///
+/// # Errors
+///
+/// When the database can't be read, or the directory can't be written.
+pub async fn export(
+    gateway: &Gateway,
+    owner: &Owner,
+    filter: &MailFilter,
+    has_content: bool,
+    directory: &Path,
+) -> anyhow::Result<Exported> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .with_context(|| directory.display().to_string())?;
+    let is_empty = fairpost_api::platform::first_entry(directory)?.is_none();
+    ensure!(is_empty, "{} is not empty: each export needs a new directory", directory.display());
+    for cluster in gateway.clusters.iter() {
+        trust::keep(directory, &cluster.trust())?;
+    }
+    let partial = directory.join("index.csv.partial");
+    let mut file = BufWriter::new(File::create(&partial)?);
+    // Without the mark Excel reads UTF-8 as the system's code page.
+    file.write_all("\u{feff}".as_bytes())?;
+    let mut index = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(file);
+    index.write_record(COLUMNS)?;
+    let (mut exported, mut after) = (Exported::default(), None);
+    loop {
+        let mails = gateway.store.mails_of(owner, filter, after, PAGE).await?;
+        let Some(last) = mails.last() else { break };
+        after = Some((millis(last.created), last.id.clone()));
+        for mail in &mails {
+            let name = format!("{}-{}", mail.created.to_string().get(..10).unwrap_or_default(), mail.id);
+            fs::create_dir(directory.join(&name))?;
+            let mut written = Vec::new();
+            for (file, content) in Box::pin(files(gateway, mail, has_content)).await {
+                match content {
+                    Ok(Some(mut content)) => {
+                        io::copy(&mut content, &mut File::create(directory.join(&name).join(file))?)?;
+                        written.push(file);
+                    }
+                    Ok(None) => {}
+                    Err(error) => exported.missing_files.push(format!("{name}/{file}: {error:#}")),
+                }
+            }
+            index.write_record(row(mail, has_content, name, &written).iter().map(|cell| inert(cell)))?;
+            (exported.mails, exported.files) = (exported.mails + 1, exported.files + written.len() as u64);
+        }
+    }
+    index.flush()?;
+    fs::rename(partial, directory.join("index.csv"))?;
+    Ok(exported)
+}
+
+async fn files(
+    gateway: &Gateway,
+    mail: &Mail,
+    has_content: bool,
+) -> Vec<(&'static str, anyhow::Result<Option<Content>>)> {
+    let store = &gateway.store;
+    let required = |file: anyhow::Result<Option<Content>>| file?.context("it is not there").map(Some);
+    let mut files = vec![(
+        "posting.cbor",
+        store.posting(&mail.exchange).await.map(|proof| proof.map(Content::from)).map_err(Into::into),
+    )];
+    if mail.stage.is_end() {
+        let certificate = match has_content {
+            true => evidence::certificate(gateway, mail).await,
+            false => evidence::certificate_without_content(gateway, mail).await,
+        };
+        files.push(("certificate.pdf", required(certificate)));
+        files.push(("proof.cbor", required(store.files().read(&mail.proof_file()).await)));
+    } else {
+        let certificate = evidence::posting_certificate(gateway, mail, has_content).await;
+        files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));
+    }
+    if has_content {
+        files.push((fairpost::opening::FILE_NAME, store.files().read(&mail.opening_file()).await));
+    }
+    files
+}
+
+fn row(mail: &Mail, has_content: bool, directory: String, files: &[&str]) -> [String; COLUMNS.len()] {
+    let time = |time: Option<Timestamp>| time.map(|time| time.to_string()).unwrap_or_default();
+    [
+        mail.id.clone(),
+        mail.sender.to_string(),
+        mail.recipient.to_string(),
+        if has_content { mail.subject.clone() } else { String::new() },
+        mail.options.reference.clone().unwrap_or_default(),
+        mail.stage.name().to_owned(),
+        mail.created.to_string(),
+        time(mail.posted),
+        mail.expires.to_string(),
+        time(mail.decided),
+        mail.exchange.clone(),
+        directory,
+        files.join(" "),
+    ]
+}
+
+/// A cell that no spreadsheet takes for a formula, also where it splits lines at semicolons.
+fn inert(cell: &str) -> String {
+    let is_formula = |part: &str| {
+        part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+    };
+    let quote = |part: &str| if is_formula(part) { format!("'{part}") } else { part.to_owned() };
+    display_line(cell, usize::MAX).split(';').map(quote).collect::<Vec<_>>().join(";")
+}

@@ -1,0 +1,55 @@
+//! Dates and times in words.
+
+use fairpost::Timestamp;
+use jiff::ZonedDateTime;
+
+use super::Texts;
+
+impl Texts {
+    /// A date and time, with the zone's abbreviation.
+    pub(crate) fn date(&self, at: Timestamp) -> String {
+        let at = self.zoned(at);
+        let (day, month, year) =
+            (at.day().to_string(), self.month(at.month().unsigned_abs()), at.year().to_string());
+        let (time, zone) = (at.strftime("%H:%M").to_string(), at.strftime("%Z").to_string());
+        self.format(
+            "date",
+            &[("day", &day), ("month", &month), ("year", &year), ("time", &time), ("zone", &zone)],
+        )
+    }
+
+    /// A calendar day.
+    pub(crate) fn day(&self, date: time::Date) -> String {
+        let (day, month, year) =
+            (date.day().to_string(), self.month(date.month().into()), date.year().to_string());
+        self.format("day", &[("day", &day), ("month", &month), ("year", &year)])
+    }
+
+    /// A time of day that is near, and how long it is until then.
+    pub(crate) fn until(&self, now: Timestamp, at: Timestamp) -> String {
+        let (time, remaining) = (self.zoned(at).strftime("%H:%M %Z").to_string(), self.remaining(now, at));
+        if remaining.is_empty() { time } else { format!("{time} ({remaining})") }
+    }
+
+    /// How long it is until then, in one unit, for readers in another zone. Empty if it is over.
+    pub(crate) fn remaining(&self, now: Timestamp, until: Timestamp) -> String {
+        let minutes = until.millis().saturating_sub(now.millis()) / 60_000;
+        let (id, count) = match minutes {
+            0 => return String::new(),
+            1..120 => ("in-minutes", minutes),
+            120..2880 => ("in-hours", minutes / 60),
+            _ => ("in-days", minutes / 1440),
+        };
+        self.render(id, &[("count", count)].into_iter().collect())
+    }
+
+    fn month(&self, number: u8) -> String {
+        self.get(&format!("month-{number}"))
+    }
+
+    fn zoned(&self, at: Timestamp) -> ZonedDateTime {
+        let at =
+            i64::try_from(at.seconds()).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+        at.unwrap_or(jiff::Timestamp::MAX).to_zoned_datetime(self.zone.clone())
+    }
+}

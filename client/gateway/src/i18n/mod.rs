@@ -1,0 +1,236 @@
+//! The texts of mails and pages, in [Project Fluent](https://projectfluent.org).
+//!
+//! `texts/CODE.ftl` is compiled in. A provider's file of the same name overrides single texts, and a file of another
+//! name adds a language. What a language lacks is English.
+
+mod dates;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use fairpost::{armor, certificate};
+use fluent_bundle::concurrent::FluentBundle;
+use fluent_bundle::resolver::ResolverError;
+use fluent_bundle::resolver::errors::ReferenceKind;
+use fluent_bundle::{FluentArgs, FluentError, FluentResource};
+use jiff::tz::TimeZone;
+
+const ENGLISH: &str = include_str!("../../texts/en.ftl");
+const BUILT_IN: [(&str, &str); 5] = [
+    ("en", ENGLISH),
+    ("de", include_str!("../../texts/de.ftl")),
+    ("es", include_str!("../../texts/es.ftl")),
+    ("fr", include_str!("../../texts/fr.ftl")),
+    ("it", include_str!("../../texts/it.ftl")),
+];
+/// The ids that the SDK reads from a provider's file, for the delivery certificate.
+const CERTIFICATE_PREFIX: &str = "certificate-";
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+type Bundle = FluentBundle<FluentResource>;
+
+/// All languages. A clone is cheap.
+#[derive(Clone)]
+pub struct Catalog {
+    languages: Arc<[Texts]>,
+    default: Texts,
+}
+
+/// The texts of one language, with the time zone in which they give times. A clone is cheap.
+#[derive(Clone)]
+pub struct Texts {
+    language: Arc<Language>,
+    zone: TimeZone,
+}
+
+struct Language {
+    code: String,
+    bundle: Bundle,
+    certificate: certificate::Texts,
+    /// The ids that fall back to English.
+    missing: Vec<String>,
+}
+
+impl Catalog {
+    /// The built-in languages, and the files `CODE.ftl` in `directory`. `default` is for readers who name no language;
+    /// if it is unknown, that is English.
+    ///
+    /// # Errors
+    ///
+    /// Names the file, and its syntax error, unknown id or unknown variable.
+    pub fn open(directory: Option<&Path>, default: &str) -> anyhow::Result<Self> {
+        let mut own = directory.map(read_directory).transpose()?.unwrap_or_default();
+        let built_in =
+            BUILT_IN.map(|(code, text)| (code.to_owned(), text, own.remove(code).unwrap_or_default()));
+        let added = own.into_iter().map(|(code, text)| (code, "", text));
+        let languages = built_in.into_iter().chain(added).map(|(code, built_in, own)| {
+            let language = Language::new(&code, built_in, &own).with_context(|| format!("{code}.ftl"))?;
+            Ok(Texts { language: Arc::new(language), zone: TimeZone::UTC })
+        });
+        let languages: Arc<[Texts]> = languages.collect::<anyhow::Result<_>>()?;
+        let english = languages.first().context("there is no language")?.clone();
+        let catalog = Self { languages, default: english };
+        Ok(Self { default: catalog.get(default).clone(), ..catalog })
+    }
+
+    /// The language of this code (BCP 47). `de-AT` is German, unless the provider has a file for it.
+    pub fn find(&self, code: &str) -> Option<&Texts> {
+        let code = code.trim().replace('_', "-");
+        let exact = |code: &str| self.iter().find(|texts| texts.code().eq_ignore_ascii_case(code));
+        exact(&code).or_else(|| exact(code.split('-').next()?))
+    }
+
+    /// The language of this code, else the default.
+    pub fn get(&self, code: &str) -> &Texts {
+        self.find(code).unwrap_or(&self.default)
+    }
+
+    /// The most wanted language in an `Accept-Language` header (RFC 9110 §12.5.4) that is here.
+    pub fn accepted(&self, header: &str) -> Option<&Texts> {
+        let weighed = |wanted: &str| {
+            let (code, parameters) = wanted.split_once(';').unwrap_or((wanted, ""));
+            let weight = parameters.trim().strip_prefix("q=").and_then(|weight| weight.parse().ok());
+            Some((self.find(code)?, weight.unwrap_or(1.0_f32)))
+        };
+        let wanted = header.split(',').filter_map(weighed).filter(|(_, weight)| *weight > 0.0);
+        wanted.reduce(|best, next| if next.1 > best.1 { next } else { best }).map(|(texts, _)| texts)
+    }
+
+    /// All languages, English first.
+    pub fn iter(&self) -> impl Iterator<Item = &Texts> {
+        self.languages.iter()
+    }
+}
+
+impl Texts {
+    /// The language's code, such as `de`.
+    pub fn code(&self) -> &str {
+        &self.language.code
+    }
+
+    /// The same texts with times in this zone.
+    #[must_use]
+    pub fn in_zone(&self, zone: &TimeZone) -> Self {
+        Self { language: Arc::clone(&self.language), zone: zone.clone() }
+    }
+
+    /// The ids that this language lacks.
+    pub fn missing(&self) -> &[String] {
+        &self.language.missing
+    }
+
+    pub(crate) fn certificate(&self) -> &certificate::Texts {
+        &self.language.certificate
+    }
+
+    /// A text without variables.
+    pub(crate) fn get(&self, id: &str) -> String {
+        self.format(id, &[])
+    }
+
+    /// A text with these variables. The result is plain text: whoever puts it into HTML escapes it.
+    pub(crate) fn format(&self, id: &str, variables: &[(&str, &str)]) -> String {
+        self.render(id, &variables.iter().copied().collect())
+    }
+
+    fn render(&self, id: &str, variables: &FluentArgs<'_>) -> String {
+        let (bundle, mut errors) = (&self.language.bundle, Vec::new());
+        let pattern = bundle.get_message(id).and_then(|message| message.value());
+        let text = pattern.map(|pattern| bundle.format_pattern(pattern, Some(variables), &mut errors));
+        if text.is_none() || !errors.is_empty() {
+            tracing::error!(id, language = self.code(), ?errors, "a text is missing or incomplete");
+            #[cfg(test)]
+            panic!("the text {id} is missing or incomplete: {errors:?}");
+        }
+        text.map_or_else(|| id.to_owned(), |text| text.replace('\n', " "))
+    }
+}
+
+impl Language {
+    fn new(code: &str, built_in: &str, own: &str) -> anyhow::Result<Self> {
+        let bundle = bundle(code, &[ENGLISH, built_in, own])?;
+        if !own.is_empty() {
+            check_texts(&bundle, own)?;
+        }
+        let present: BTreeSet<&str> = ids(built_in).chain(ids(own)).collect();
+        let missing = ids(ENGLISH).filter(|id| !present.contains(id)).map(str::to_owned).collect();
+        Ok(Self { code: code.to_owned(), bundle, certificate: certificate::Texts::new(code, own)?, missing })
+    }
+}
+
+/// Later sources override earlier ones.
+fn bundle(code: &str, sources: &[&str]) -> anyhow::Result<Bundle> {
+    let locale = code.parse().map_err(|_| anyhow!("its name is no language code, such as nl or pt-BR"))?;
+    let mut bundle = Bundle::new_concurrent(vec![locale]);
+    // Isolation marks would end up in subjects, codes and addresses that people copy.
+    bundle.set_use_isolating(false);
+    for source in sources {
+        let resource = FluentResource::try_new((*source).to_owned()).map_err(|(_, errors)| {
+            let error = errors.first();
+            let before = error.and_then(|error| source.get(..error.pos.start)).unwrap_or_default();
+            anyhow!(
+                "line {}: {}",
+                before.matches('\n').count() + 1,
+                error.map(ToString::to_string).unwrap_or_default()
+            )
+        })?;
+        bundle.add_resource_overriding(resource);
+    }
+    Ok(bundle)
+}
+
+/// The ids of a file's messages.
+fn ids(source: &str) -> impl Iterator<Item = &str> {
+    let lines = source.lines().filter(|line| line.starts_with(|first: char| first.is_ascii_alphabetic()));
+    lines.filter_map(|line| Some(line.split_once('=')?.0.trim_end()))
+}
+
+/// Refuses a provider's text that would never be shown, or only with a gap.
+fn check_texts(own: &Bundle, source: &str) -> anyhow::Result<()> {
+    let english = bundle("en", &[ENGLISH])?;
+    for id in ids(source).filter(|id| !id.starts_with(CERTIFICATE_PREFIX)) {
+        ensure!(english.has_message(id), "there is no text {id:?}: `fairpost-gateway texts` lists all");
+        let known = variables(&english, id)?;
+        if let Some(unknown) = variables(own, id)?.difference(&known).next() {
+            let known = known.iter().map(|name| format!("${name}")).collect::<Vec<_>>();
+            bail!("the text {id:?} has no variable ${unknown}; it has: {}", known.join(", "));
+        }
+    }
+    Ok(())
+}
+
+fn variables(bundle: &Bundle, id: &str) -> anyhow::Result<BTreeSet<String>> {
+    let pattern = bundle.get_message(id).and_then(|message| message.value());
+    let mut errors = Vec::new();
+    bundle.format_pattern(pattern.with_context(|| format!("the text {id:?} is empty"))?, None, &mut errors);
+    let name = |error| match error {
+        FluentError::ResolverError(ResolverError::Reference(ReferenceKind::Variable { id })) => Ok(id),
+        other => Err(anyhow!("the text {id:?}: {other}")),
+    };
+    errors.into_iter().map(name).collect()
+}
+
+/// The provider's files, by language code.
+fn read_directory(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut files = BTreeMap::new();
+    for entry in std::fs::read_dir(directory).with_context(|| directory.display().to_string())? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+        let Some(code) = name.strip_suffix(".ftl").filter(|code| !code.starts_with('.')) else { continue };
+        ensure!(path.metadata()?.len() <= MAX_FILE_BYTES, "{name} has more than {MAX_FILE_BYTES} bytes");
+        let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
+        let is_marked = [b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(*mark));
+        ensure!(is_marked || std::str::from_utf8(&bytes).is_ok(), "{name} is not UTF-8: save it as that");
+        files.insert(code.replace('_', "-"), armor::text(&bytes).replace("\r\n", "\n"));
+    }
+    Ok(files)
+}
+
+/// The built-in file of a language, from which a provider's own starts.
+pub fn built_in_file(code: &str) -> Option<&'static str> {
+    BUILT_IN.iter().find(|(known, _)| known.eq_ignore_ascii_case(code)).map(|(_, text)| *text)
+}

@@ -1,0 +1,193 @@
+//! Writes a new gateway's keys and configuration, and the additions to Postfix and OpenDKIM for its domain.
+//!
+//! It changes nothing outside its own directory but the recovery key's file, and overwrites nothing.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::Write as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use fairpost::{address, ca, trust};
+
+use crate::model::domain;
+use crate::{authority, vault};
+
+/// The package's templates, which are for `example.org`.
+const POSTFIX: [(&str, &str); 4] = [
+    ("main.cf", include_str!("../../../../ops/postfix/main.cf")),
+    ("master.cf", include_str!("../../../../ops/postfix/master.cf")),
+    ("fairpost-senders.regexp", include_str!("../../../../ops/postfix/fairpost-senders.regexp")),
+    ("opendkim.conf", include_str!("../../../../ops/postfix/opendkim.conf")),
+];
+
+/// What a new gateway is made from.
+pub struct Setup {
+    /// The customers' mail domain.
+    pub domain: String,
+    /// The cluster's trust file.
+    pub trust: PathBuf,
+    /// A CA that the cluster trusts; none: a new one is made.
+    pub ca: Option<PathBuf>,
+    /// Where the configuration goes.
+    pub directory: PathBuf,
+    /// Where the gateway keeps its data.
+    pub data: PathBuf,
+    /// Where the recovery key goes.
+    pub recovery_key: PathBuf,
+}
+
+/// Writes the files, and returns what the administrator has to do next.
+///
+/// # Errors
+///
+/// When an input is wrong or a file exists, before anything is written; or when a file can't be written.
+pub fn run(setup: &Setup) -> anyhow::Result<String> {
+    let (directory, now) = (&setup.directory, fairpost::now());
+    let postmaster = address::read(&format!("postmaster@{}", setup.domain.trim().trim_end_matches('.')));
+    let domain =
+        domain(&postmaster.with_context(|| format!("{:?} is no mail domain", setup.domain))?).to_owned();
+    let cluster = trust::load(&setup.trust).with_context(|| setup.trust.display().to_string())?;
+    if let Some(ca) = &setup.ca {
+        authority::is_believed(&domain, ca, &cluster, now)
+            .with_context(|| format!("the CA in {} can't be used with this cluster", ca.display()))?;
+    }
+    let own = ["gateway.toml", "gateway.key", "cluster.trust", "ca", "postfix", "install.sh"]
+        .map(|name| directory.join(name));
+    for path in own.iter().chain([&setup.recovery_key]) {
+        ensure!(
+            path.symlink_metadata().is_err(),
+            "{} exists already, and nothing was changed",
+            path.display()
+        );
+    }
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .with_context(|| directory.display().to_string())?;
+
+    let (recovery_secret, recovery) = vault::generate_key();
+    create(&setup.recovery_key, 0o600, recovery_secret.as_bytes())?;
+    create(&directory.join("gateway.key"), 0o600, vault::generate_key().0.as_bytes())?;
+    trust::save(&directory.join("cluster.trust"), &cluster)?;
+    match &setup.ca {
+        Some(source) => {
+            fs::create_dir(directory.join("ca"))?;
+            for (name, mode) in [(ca::CERTIFICATE, 0o644), (ca::KEY, 0o600)] {
+                create(&directory.join("ca").join(name), mode, &fs::read(source.join(name))?)?;
+            }
+        }
+        None => drop(ca::init(&directory.join("ca"), &format!("Certified mail of {domain}"), now)?),
+    }
+    let for_domain = |template: &str| template.replace("example.org", &domain);
+    let data = toml::Value::from(std::path::absolute(&setup.data)?.display().to_string());
+    let config = for_domain(include_str!("gateway.toml"))
+        .replace("RECOVERY", &recovery)
+        .replace("\"DATA\"", &data.to_string());
+    create(&directory.join("gateway.toml"), 0o644, config.as_bytes())?;
+    fs::create_dir(directory.join("postfix"))?;
+    for (name, template) in POSTFIX {
+        create(&directory.join("postfix").join(name), 0o644, for_domain(template).as_bytes())?;
+    }
+    create(&directory.join("install.sh"), 0o755, include_bytes!("install.sh"))?;
+
+    let settings = |name: &str| {
+        let template = POSTFIX.iter().find(|(known, _)| *known == name).map_or("", |(_, text)| text);
+        let lines =
+            template.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+        lines.map(|line| format!("    {}\n", for_domain(line))).collect::<String>()
+    };
+    let new_ca = match setup.ca {
+        Some(_) => String::new(),
+        None => format!(
+            "Send {}/ca/ca.crt to the cluster's operators. No mail can be certified until they have added it, and you have \
+             replaced cluster.trust with their new one.\n\n",
+            directory.display()
+        ),
+    };
+    Ok(format!(
+        include_str!("next-steps.txt"),
+        directory = directory.display(),
+        recovery_key = setup.recovery_key.display(),
+        domain = domain,
+        new_ca = new_ca,
+        main = settings("main.cf"),
+        master = settings("master.cf"),
+        dkim = dkim_record(&directory.join("postfix"))
+            .unwrap_or_else(|| "(install.sh makes the key and prints this value)".to_owned()),
+    ))
+}
+
+/// Has OpenDKIM make its key, and returns the TXT record's value. None if it is not installed.
+fn dkim_record(directory: &Path) -> Option<String> {
+    let made = Command::new("opendkim-genkey").args(["-s", "fairpost", "-D"]).arg(directory).output().ok()?;
+    let record = fs::read_to_string(directory.join("fairpost.txt")).ok().filter(|_| made.status.success())?;
+    Some(record.split('"').skip(1).step_by(2).map(|part| format!("\"{part}\"")).collect::<Vec<_>>().join(" "))
+}
+
+fn create(path: &Path, mode: u32, content: &[u8]) -> anyhow::Result<()> {
+    let write = || {
+        let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
+        file.write_all(content)?;
+        file.sync_all()
+    };
+    write().with_context(|| path.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Provider, send};
+    use crate::{Config, Gateway};
+
+    fn setup(provider: &Provider, ca: &Provider) -> Setup {
+        let path = |name| provider.folder.path().join(name);
+        Setup {
+            domain: "Bank.Example.".to_owned(),
+            trust: provider.trust_file(),
+            ca: Some(ca.folder.path().join("ca")),
+            directory: path("etc"),
+            data: path("a \"quoted\" name"),
+            recovery_key: path("recovery.key"),
+        }
+    }
+
+    #[tokio::test]
+    async fn the_written_configuration_certifies_mail() {
+        let provider = Provider::new();
+        let setup = setup(&provider, &provider);
+        let steps = run(&setup).unwrap();
+        assert!(
+            steps.contains("relay_domains = certified.bank.example") && !steps.contains("example.org"),
+            "{steps}"
+        );
+        let mut config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
+        assert_eq!((config.evidence.keep_days, &config.data), (Some(3653), &setup.data));
+        config.cards.ask_providers = false;
+        let mail = send(
+            &Gateway::open(config.clone()).await.unwrap(),
+            "anna@bank.example",
+            "ben@example.net",
+            "Notice",
+        )
+        .await;
+        let recovered = Gateway::open(Config { keys: setup.recovery_key.clone(), ..config }).await.unwrap();
+        assert_eq!(recovered.store.mail(&mail.id).await.unwrap().unwrap().subject, "Notice");
+        assert!(run(&setup).unwrap_err().to_string().contains("exists already"));
+    }
+
+    #[test]
+    fn wrong_input_writes_nothing() {
+        let provider = Provider::new();
+        let no_domain = Setup { domain: "a b\nrelayhost = x".to_owned(), ..setup(&provider, &provider) };
+        let other = Provider::new();
+        for (setup, expected) in
+            [(no_domain, "no mail domain"), (setup(&provider, &other), "can't be used with this cluster")]
+        {
+            assert!(run(&setup).unwrap_err().to_string().contains(expected));
+            assert!(!setup.directory.exists() && !setup.recovery_key.exists());
+        }
+    }
+}

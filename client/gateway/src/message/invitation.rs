@@ -1,0 +1,128 @@
+//! What a recipient finds in his mailbox: the invitation with the sealed mail, and reminders.
+
+use fairpost::{Address, Timestamp};
+
+use super::{Attachment, Block, Message};
+use crate::config::Config;
+use crate::files::Content;
+use crate::i18n::Texts;
+use crate::model::{Factor, MailOptions, sender_label};
+use crate::smtp::MARK;
+
+/// The field that tells the recipient's own gateway to leave the link alone: only the sender's has the key.
+pub(crate) const PICKUP_AT_SENDER: &str = "Fairpost-Pickup";
+
+/// What invitation and reminders say.
+pub(crate) struct Invitation<'i> {
+    pub(crate) config: &'i Config,
+    pub(crate) texts: &'i Texts,
+    pub(crate) sender: &'i Address,
+    pub(crate) recipient: &'i Address,
+    pub(crate) options: &'i MailOptions,
+    pub(crate) created: Timestamp,
+    pub(crate) expires: Timestamp,
+    /// Where it opens; none where the recipient's own provider or program opens it.
+    pub(crate) page: Option<String>,
+    /// The invitation's Message-ID, without brackets.
+    pub(crate) id: String,
+}
+
+impl Invitation<'_> {
+    pub(crate) fn message(&self, sealed: Content) -> Message {
+        let texts = self.texts;
+        let mut blocks = self.blocks("invitation-what");
+        if self.page.is_some() {
+            blocks.push(Block::Note(texts.get("invitation-attachment")));
+        } else {
+            let (label, code) =
+                (texts.get("invitation-program"), "fairpost show message.fairpost".to_owned());
+            blocks.extend([Block::Code { label, code }, Block::Paragraph(texts.get("invitation-late"))]);
+        }
+        let sealed = Attachment::File {
+            name: "message.fairpost",
+            media_type: fairpost::mail::MEDIA_TYPE,
+            content: sealed,
+        };
+        Message { attachments: vec![sealed], ..self.envelope("invitation-subject", "look-title", blocks) }
+    }
+
+    /// The reminder with this number. A repeat has the same Message-ID.
+    pub(crate) fn reminder(&self, number: usize, now: Timestamp) -> Message {
+        let mut blocks = self.blocks("reminder-what");
+        if self.page.is_none() {
+            let subject = self.with_sender("invitation-subject");
+            blocks.push(Block::Paragraph(self.texts.format("reminder-earlier", &[("subject", &subject)])));
+        }
+        let (id, date) = (format!("reminder{number}.{}", self.id), now);
+        let mut reminder =
+            Message { id, date, ..self.envelope("reminder-subject", "reminder-title", blocks) };
+        reminder.in_reply_to(&format!("<{}>", self.id));
+        reminder.fields.push(("Auto-Submitted", "auto-generated".to_owned()));
+        reminder
+    }
+
+    fn envelope(&self, subject: &str, title: &str, blocks: Vec<Block>) -> Message {
+        let mut fields = vec![(MARK, self.config.domain.clone())];
+        fields.extend(self.options.reply_to.iter().map(|address| ("Reply-To", format!("<{address}>"))));
+        fields.extend(self.options.factor.iter().map(|_| (PICKUP_AT_SENDER, "sender".to_owned())));
+        Message {
+            trace: Vec::new(),
+            from: (self.options.sender_name.clone(), self.sender.to_string()),
+            to: self.recipient.clone(),
+            subject: self.with_sender(subject),
+            date: self.created,
+            id: self.id.clone(),
+            fields,
+            title: self.texts.get(title),
+            blocks,
+            attachments: Vec::new(),
+        }
+    }
+
+    fn blocks(&self, first: &str) -> Vec<Block> {
+        let texts = self.texts;
+        let facts = vec![
+            (texts.get("label-from"), sender_label(self.sender, self.options)),
+            (texts.get("label-to"), self.recipient.to_string()),
+            (texts.get("label-until"), texts.date(self.expires)),
+        ];
+        let mut blocks = vec![Block::Paragraph(self.with_sender(first)), Block::Facts(facts)];
+        if let Some(url) = self.page.clone() {
+            blocks.push(Block::Link {
+                label: texts.get("invitation-button"),
+                introduction: texts.get("invitation-page"),
+                url,
+            });
+            let factor = self.options.factor.as_ref();
+            blocks.extend(
+                factor.map(|factor| Block::Paragraph(factor_notice(self.config, texts, self.sender, factor))),
+            );
+            blocks.push(Block::Paragraph(format!(
+                "{} {}",
+                texts.get("invitation-looking"),
+                texts.get("invitation-decline")
+            )));
+            blocks.push(Block::Note(texts.get("invitation-safety")));
+        }
+        blocks
+    }
+
+    fn with_sender(&self, id: &str) -> String {
+        self.texts.format(id, &[("sender", &sender_label(self.sender, self.options))])
+    }
+}
+
+/// Tells the recipient what he needs besides his mailbox.
+pub(crate) fn factor_notice(config: &Config, texts: &Texts, sender: &Address, factor: &Factor) -> String {
+    match factor {
+        Factor::Passphrase { .. } => texts.format("factor-passphrase", &[("sender", sender.as_str())]),
+        Factor::Sms { number } => texts.format(
+            "factor-sms",
+            &[("digits", number.get(number.len().saturating_sub(2)..).unwrap_or_default())],
+        ),
+        Factor::Oidc { provider, .. } => texts.format(
+            "factor-login",
+            &[("service", config.oidc.get(provider).map_or(provider, |oidc| &oidc.label))],
+        ),
+    }
+}

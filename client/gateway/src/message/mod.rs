@@ -1,0 +1,191 @@
+//! The mails that the gateway writes itself: one layout, as text and as HTML, with attachments that are streamed.
+//!
+//! No text adds a header or an element of HTML (test `hostile_text_adds_no_header_or_element`).
+
+mod invitation;
+mod layout;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, BufWriter, Read as _, Seek as _, Write};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use fairpost::{Address, Timestamp};
+use mail_builder::headers::Header;
+use mail_builder::headers::address::Address as Mailbox;
+use mail_builder::headers::content_type::ContentType;
+use mail_builder::headers::date::Date;
+use mail_builder::headers::text::Text;
+use mail_builder::mime::MimePart;
+use sha2::{Digest as _, Sha256};
+
+use crate::brand::Brand;
+use crate::files::Content;
+use crate::i18n::Texts;
+use crate::model::display_line;
+pub(crate) use invitation::{Invitation, PICKUP_AT_SENDER, factor_notice};
+pub(crate) use layout::Block;
+
+const BOUNDARY_PREFIX: &str = "=_gateway_";
+const MAX_SUBJECT_CHARS: usize = 400;
+/// So many bytes are one line of base64 (RFC 2045 §6.8).
+const LINE_BYTES: usize = 57;
+/// The longest line that a mail may have (RFC 5322 §2.1.1).
+const MAX_LINE: usize = 998;
+
+/// A mail to be written.
+pub(crate) struct Message {
+    /// Lines that stand above all others, with their ends.
+    pub(crate) trace: Vec<u8>,
+    /// Display name, which may be empty, and address.
+    pub(crate) from: (String, String),
+    pub(crate) to: Address,
+    pub(crate) subject: String,
+    pub(crate) date: Timestamp,
+    /// Without its brackets.
+    pub(crate) id: String,
+    /// Further fields. Their values are ASCII, and lose any control character.
+    pub(crate) fields: Vec<(&'static str, String)>,
+    pub(crate) title: String,
+    pub(crate) blocks: Vec<Block>,
+    pub(crate) attachments: Vec<Attachment>,
+}
+
+pub(crate) enum Attachment {
+    File {
+        name: &'static str,
+        media_type: &'static str,
+        content: Content,
+    },
+    /// What somebody sent to a return path.
+    Mail(Vec<u8>),
+}
+
+impl Message {
+    /// Puts it into the thread of the mail with this Message-ID, if that is one that a header can name.
+    pub(crate) fn in_reply_to(&mut self, message_id: &str) {
+        let id = message_id.trim().strip_prefix('<').and_then(|id| id.strip_suffix('>')).unwrap_or_default();
+        if id.len() < 900
+            && id.contains('@')
+            && id.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>".contains(&byte))
+        {
+            self.fields.extend(["In-Reply-To", "References"].map(|name| (name, format!("<{id}>"))));
+        }
+    }
+
+    /// The whole mail, ready to be read from its start. It blocks while attachments are copied.
+    pub(crate) fn write(self, brand: &Brand, texts: &Texts) -> io::Result<Content> {
+        let mut head = self.trace;
+        let (name, address) = (display_line(&self.from.0, MAX_SUBJECT_CHARS), self.from.1);
+        field(&mut head, "From", &Mailbox::new_address(Some(name).filter(|name| !name.is_empty()), address));
+        field(&mut head, "To", &Mailbox::new_address(None::<&str>, self.to.as_str()));
+        field(&mut head, "Subject", &Text::new(display_line(&self.subject, MAX_SUBJECT_CHARS)));
+        field(&mut head, "Date", &Date::new(i64::try_from(self.date.seconds()).unwrap_or_default()));
+        let own = [
+            ("Message-ID", format!("<{}>", self.id)),
+            ("Content-Language", texts.code().to_owned()),
+            ("MIME-Version", "1.0".to_owned()),
+        ];
+        for (name, value) in self.fields.into_iter().chain(own) {
+            write!(head, "{name}: {}\r\n", value.replace(char::is_control, ""))?;
+        }
+        // `=_` is in no encoded text. The rest follows from the Message-ID, so that a repeat has the same bytes.
+        let digest = hex::encode(Sha256::digest(&self.id));
+        let boundary = format!("{BOUNDARY_PREFIX}{}", digest.get(..24).unwrap_or_default());
+        if !self.attachments.is_empty() {
+            write!(
+                head,
+                "Content-Type: multipart/mixed;\r\n boundary=\"{boundary}\"\r\n\r\n--{boundary}\r\n"
+            )?;
+        }
+        body(brand, texts, &self.title, &self.blocks, &boundary).write_part(&mut head);
+
+        let mut mail = Content::new();
+        let mut out = BufWriter::new(&mut mail);
+        out.write_all(&head)?;
+        let has_attachments = !self.attachments.is_empty();
+        for attachment in self.attachments {
+            write!(out, "\r\n--{boundary}\r\n")?;
+            attachment.write(&mut out)?;
+        }
+        if has_attachments {
+            write!(out, "\r\n--{boundary}--\r\n")?;
+        }
+        out.flush()?;
+        drop(out);
+        mail.rewind()?;
+        Ok(mail)
+    }
+}
+
+fn field(head: &mut Vec<u8>, name: &str, value: &impl Header) {
+    head.extend(format!("{name}: ").bytes());
+    value.write_header(head, name.len() + 2);
+}
+
+/// Text and HTML. The logo is a part of the mail, so that showing it tells nobody.
+fn body<'b>(
+    brand: &'b Brand,
+    texts: &Texts,
+    title: &str,
+    blocks: &[Block],
+    outer_boundary: &str,
+) -> MimePart<'b> {
+    // No boundary may begin with another one (RFC 2046 §5.1.1).
+    let multipart = |kind: &'static str| {
+        ContentType::new(format!("multipart/{kind}")).attribute("boundary", format!("{kind}{outer_boundary}"))
+    };
+    let mut html = MimePart::new("text/html", layout::html(brand, texts, title, blocks));
+    if let Some(logo) = &brand.heading().logo {
+        let logo = MimePart::new(logo.media_type(), logo.bytes()).inline().cid(layout::LOGO_ID);
+        html = MimePart::new(multipart("related").attribute("type", "text/html"), vec![html, logo]);
+    }
+    MimePart::new(
+        multipart("alternative"),
+        vec![MimePart::new("text/plain", layout::text(brand, texts, blocks)), html],
+    )
+}
+
+impl Attachment {
+    fn write(self, out: &mut impl Write) -> io::Result<()> {
+        let mut header = |name: &str, media_type: &str, encoding: &str| {
+            write!(
+                out,
+                "Content-Type: {media_type};\r\n name=\"{name}\"\r\nContent-Transfer-Encoding: {encoding}\r\n\
+                 Content-Disposition: attachment; filename=\"{name}\"\r\n\r\n"
+            )
+        };
+        let mut content = match self {
+            Self::File { name, media_type, content } => {
+                header(name, media_type, "base64").map(|()| content)?
+            }
+            Self::Mail(mail)
+                if is_7bit(&mail) && crate::mime::find(&mail, BOUNDARY_PREFIX.as_bytes()).is_none() =>
+            {
+                header("report.eml", "message/rfc822", "7bit")?;
+                return out.write_all(&mail);
+            }
+            // message/rfc822 may not be in base64 (RFC 2046 §5.2.1). Mail programs know the file by its name.
+            Self::Mail(mail) => {
+                header("report.eml", "application/octet-stream", "base64").map(|()| mail.into())?
+            }
+        };
+        let mut chunk = Vec::new();
+        while (&mut content).take(512 * LINE_BYTES as u64).read_to_end(&mut chunk)? > 0 {
+            for line in chunk.chunks(LINE_BYTES) {
+                write!(out, "{}\r\n", BASE64_STANDARD.encode(line))?;
+            }
+            chunk.clear();
+        }
+        Ok(())
+    }
+}
+
+fn is_7bit(mail: &[u8]) -> bool {
+    let is_plain = |line: &[u8]| {
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        line.len() <= MAX_LINE && line.iter().all(|byte| matches!(byte, b'\t' | b' '..=b'~'))
+    };
+    mail.split(|byte| *byte == b'\n').all(is_plain)
+}

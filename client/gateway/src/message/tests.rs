@@ -1,0 +1,118 @@
+use mail_parser::{MessageParser, MimeHeaders as _};
+
+use super::*;
+use crate::Gateway;
+use crate::model::MailOptions;
+use crate::testing::{PNG, Provider};
+
+const HOSTILE: &str = "x\r\nBcc: all@example.org\r\n\r\n<script>alert(1)</script>\u{202e}\u{1b}[2J";
+
+fn written(message: Message, gateway: &Gateway, sender: &str) -> Vec<u8> {
+    let (brand, texts) = gateway.presentation(Some(&Address::parse(sender).unwrap()), "en");
+    let mut bytes = Vec::new();
+    message.write(&brand, &texts).unwrap().read_to_end(&mut bytes).unwrap();
+    bytes
+}
+
+fn invitation(gateway: &Gateway, sender: &str, options: &MailOptions) -> Message {
+    let (sender, at) = (Address::parse(sender).unwrap(), Timestamp::from_seconds(1_798_121_100).unwrap());
+    let invitation = Invitation {
+        config: &gateway.config,
+        texts: &gateway.presentation(Some(&sender), "en").1,
+        sender: &sender,
+        recipient: &Address::parse("ben@example.net").unwrap(),
+        options,
+        created: at,
+        expires: at,
+        page: Some("https://pickup.example.org/m/1".to_owned()),
+        id: "one@example.org".to_owned(),
+    };
+    invitation.message([fairpost::mail::MAGIC, &[7; 100_000]].concat().into())
+}
+
+#[tokio::test]
+async fn invitations_show_customer_provider_and_address() {
+    let provider = Provider::new();
+    std::fs::write(provider.folder.path().join("logo.png"), PNG).unwrap();
+    let settings = "[provider]\nname = 'Example Post'\nhelp = 'help@example.org'\nprivacy_url = 'https://example.org/privacy'\n\
+                    [domains.'example.com']\nname = 'Bank & <Co>'\nlogo = 'logo.png'\ncolor = '#ffcc00'\ntime_zone = 'Europe/Rome'";
+    let gateway = Gateway::open(provider.config(settings)).await.unwrap();
+    let options = MailOptions {
+        sender_name: "Anna Müller".to_owned(),
+        reply_to: Some("claims@example.com".to_owned()),
+        ..MailOptions::default()
+    };
+    let bytes = written(invitation(&gateway, "anna@example.com", &options), &gateway, "anna@example.com");
+    let mail = MessageParser::new().parse(&bytes).unwrap();
+    assert_eq!(mail.subject(), Some("Certified mail from Anna Müller (anna@example.com)"));
+    assert_eq!(mail.from().unwrap().first().unwrap().name(), Some("Anna Müller"));
+    assert_eq!(mail.reply_to().unwrap().first().unwrap().address(), Some("claims@example.com"));
+    let (text, html) = (mail.body_text(0).unwrap(), mail.body_html(0).unwrap());
+    for expected in [
+        "Example Post",
+        "help@example.org",
+        "https://example.org/privacy",
+        "15:05 CET",
+        "message.fairpost is",
+    ] {
+        assert!(text.contains(expected) && html.contains(expected), "{expected}: {text}");
+    }
+    assert!(
+        html.contains("Bank &amp; &lt;Co&gt;") && html.contains("background:#ffcc00;color:#000000"),
+        "{html}"
+    );
+    assert!(
+        mail.parts.iter().any(|part| part.content_id() == Some(layout::LOGO_ID) && part.contents() == PNG)
+    );
+    let mut sealed = Vec::new();
+    fairpost::mail::find(bytes.as_slice(), &mut sealed).unwrap();
+    assert!(sealed == [fairpost::mail::MAGIC, &[7; 100_000]].concat());
+
+    let other = written(invitation(&gateway, "anna@example.org", &options), &gateway, "anna@example.org");
+    let html = MessageParser::new().parse(&other).unwrap().body_html(0).unwrap().into_owned();
+    assert!(!html.contains("Bank") && !html.contains("<img") && html.contains("14:05 UTC"), "{html}");
+}
+
+#[tokio::test]
+async fn hostile_text_adds_no_header_or_element() {
+    let gateway = Provider::new().gateway().await;
+    let mut message = invitation(&gateway, "anna@example.org", &MailOptions::default());
+    (message.subject, message.from.0, message.title) =
+        (HOSTILE.to_owned(), HOSTILE.to_owned(), HOSTILE.to_owned());
+    message.blocks.push(Block::Paragraph(HOSTILE.to_owned()));
+    message.in_reply_to("<a@b>\r\nBcc: <all@example.org>");
+    let bytes = written(message, &gateway, "anna@example.org");
+    let mail = MessageParser::new().parse(&bytes).unwrap();
+    assert!(mail.bcc().is_none() && mail.in_reply_to().as_text().is_none());
+    assert_eq!(mail.subject(), Some("x Bcc: all@example.org <script>alert(1)</script> [2J"));
+    assert_eq!(
+        mail.from().unwrap().iter().map(|from| from.address()).collect::<Vec<_>>(),
+        [Some("anna@example.org")]
+    );
+    assert!(!mail.body_html(0).unwrap().contains("<script>"));
+}
+
+#[tokio::test]
+async fn unusable_identity_settings_are_named() {
+    let provider = Provider::new();
+    std::fs::write(provider.folder.path().join("huge.png"), [PNG, &[0; 5_000_000]].concat()).unwrap();
+    std::fs::write(
+        provider.folder.path().join("svg.png"),
+        "<svg xmlns='http://www.w3.org/2000/svg'><script/></svg>",
+    )
+    .unwrap();
+    for (line, expected) in [
+        ("logo = 'huge.png'", "more than 100 kB"),
+        ("logo = 'svg.png'", "SVG"),
+        ("name = \"Bank\\u202e\"", "direction mark"),
+        ("color = 'red;x:y'", "no colour"),
+        ("legal_url = 'javascript:alert(1)'", "no https:// URL"),
+        ("time_zone = 'Mars/Olympus'", "time_zone"),
+        ("days = 400", "allow 1 to 90 days"),
+    ] {
+        let error =
+            Gateway::open(provider.config(&format!("[domains.'example.org']\n{line}"))).await.err().unwrap();
+        let error = format!("{error:#}");
+        assert!(error.contains(expected) && error.contains("example.org"), "{error}");
+    }
+}

@@ -1,0 +1,148 @@
+//! What a sender or the configuration chose for one mail.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use fairpost::Span;
+use rand::seq::SliceRandom as _;
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq as _;
+use unicode_normalization::UnicodeNormalization as _;
+
+/// The most scheduled reminders of one mail.
+pub const MAX_REMINDERS: usize = 5;
+
+/// A mail's options. They are stored as encrypted JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MailOptions {
+    /// The sender's display name, which nobody has verified; may be empty.
+    pub sender_name: String,
+    /// Whether the display name was left out because it imitates an address.
+    pub is_name_dropped: bool,
+    /// Where replies to the invitation go.
+    pub reply_to: Option<String>,
+    /// When reminders go out, in ascending order.
+    pub reminders: Vec<Delay>,
+    /// What the recipient needs besides his mailbox.
+    pub factor: Option<Factor>,
+    /// Whether the sender gets no notifications by mail.
+    pub is_silent: bool,
+    /// The sender's own reference.
+    pub reference: Option<String>,
+    /// The sender's own keys and values.
+    pub metadata: BTreeMap<String, String>,
+}
+
+/// A second factor.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Factor {
+    /// A passphrase that the sender passes on herself.
+    Passphrase {
+        /// As she wrote it.
+        passphrase: String,
+        /// Whether the gateway chose it, and so has to tell her.
+        is_generated: bool,
+    },
+    /// A code by SMS.
+    Sms {
+        /// In E.164 form.
+        number: String,
+    },
+    /// A login with OpenID Connect.
+    Oidc {
+        /// The name of its table in the configuration.
+        provider: String,
+        /// What the provider must say about the recipient.
+        claims: BTreeMap<String, String>,
+    },
+}
+
+impl Factor {
+    /// Its name in the API and in the time line.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Passphrase { .. } => "passphrase",
+            Self::Sms { .. } => "sms",
+            Self::Oidc { .. } => "oidc",
+        }
+    }
+
+    /// A random passphrase of 59 bits, without characters that are mistaken for each other.
+    pub(crate) fn generated_passphrase() -> Self {
+        let character = |_| {
+            b"abcdefghjkmnpqrstuvwxyz23456789".choose(&mut rand::rngs::OsRng).map(|byte| char::from(*byte))
+        };
+        let groups = [(); 3].map(|()| (0..4).filter_map(character).collect::<String>());
+        Self::Passphrase { passphrase: groups.join("-"), is_generated: true }
+    }
+}
+
+/// Keeps passphrases, numbers and claims out of logs.
+impl fmt::Debug for Factor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// What counts of a passphrase. It is passed on by voice, so letter case, spaces and hyphens don't.
+pub(crate) fn normalize_passphrase(typed: &str) -> String {
+    typed
+        .nfkc()
+        .filter(|character| !character.is_whitespace() && *character != '-')
+        .flat_map(char::to_lowercase)
+        .collect()
+}
+
+pub(crate) fn is_same_passphrase(one: &str, other: &str) -> bool {
+    normalize_passphrase(one).as_bytes().ct_eq(normalize_passphrase(other).as_bytes()).into()
+}
+
+/// A time after submission, written as `3d`, `12h` or `30m`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Delay {
+    minutes: u32,
+}
+
+impl Delay {
+    const UNITS: [(char, u32); 3] = [('d', 1440), ('h', 60), ('m', 1)];
+
+    /// Its length.
+    pub const fn span(self) -> Span {
+        Span::from_seconds(self.minutes as u64 * 60)
+    }
+}
+
+impl FromStr for Delay {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let lower = text.trim().to_ascii_lowercase();
+        let read = |(unit, minutes): (char, u32)| {
+            lower.strip_suffix(unit)?.trim().parse::<u32>().ok()?.checked_mul(minutes)
+        };
+        let minutes = Self::UNITS.into_iter().find_map(read).filter(|minutes| *minutes > 0);
+        minutes
+            .map(|minutes| Self { minutes })
+            .ok_or_else(|| format!("{text:?} is no time such as 3d, 12h or 30m"))
+    }
+}
+
+impl TryFrom<String> for Delay {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Delay> for String {
+    fn from(delay: Delay) -> Self {
+        let whole = Delay::UNITS.into_iter().find(|(_, minutes)| delay.minutes.is_multiple_of(*minutes));
+        let (unit, minutes) = whole.unwrap_or(('m', 1));
+        format!("{}{unit}", delay.minutes / minutes)
+    }
+}

@@ -1,0 +1,17 @@
+//! Other people's text, made safe to show.
+
+/// The text in one line of at most `max_chars` characters, without control, bidirectional or invisible characters.
+pub(crate) fn display_line(text: &str, max_chars: usize) -> String {
+    let is_invisible = |character: &char| {
+        matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}'
+            | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{115f}' | '\u{1160}' | '\u{2800}' | '\u{3164}' | '\u{ffa0}')
+    };
+    let text: String = text.chars().filter(|character| !is_invisible(character)).collect();
+    let words = text.split(|character: char| character.is_whitespace() || character.is_control());
+    let mut line = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
+    if let Some((end, _)) = line.char_indices().nth(max_chars) {
+        line.truncate(end);
+        line.push('…');
+    }
+    line
+}

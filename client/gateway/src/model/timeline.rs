@@ -1,0 +1,59 @@
+//! What happened to a mail on its way, as the gateway saw it.
+
+use fairpost::Timestamp;
+
+/// One line of a mail's time line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimelineEntry {
+    /// When it happened.
+    pub at: Timestamp,
+    /// What happened.
+    pub step: Step,
+    /// A mail server's reason, a reminder's number, or the second factor's name; else empty.
+    pub detail: String,
+}
+
+/// What a [`TimelineEntry`] records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Postfix accepted the invitation.
+    Invited,
+    /// A mail server reported that it is still trying.
+    Delayed,
+    /// The invitation was refused, or bounced.
+    Bounced,
+    /// Postfix accepted a reminder.
+    Reminded,
+    /// Postfix accepted a mail with a code.
+    CodeSent,
+    /// The SMS service accepted a code.
+    SmsSent,
+    /// The recipient passed all checks on the pickup pages, and answered.
+    Authenticated,
+}
+
+impl Step {
+    /// All steps.
+    pub const ALL: [Self; 7] = [
+        Self::Invited,
+        Self::Delayed,
+        Self::Bounced,
+        Self::Reminded,
+        Self::CodeSent,
+        Self::SmsSent,
+        Self::Authenticated,
+    ];
+
+    /// Its name in the database.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Invited => "invited",
+            Self::Delayed => "delayed",
+            Self::Bounced => "bounced",
+            Self::Reminded => "reminded",
+            Self::CodeSent => "code_sent",
+            Self::SmsSent => "sms_sent",
+            Self::Authenticated => "authenticated",
+        }
+    }
+}

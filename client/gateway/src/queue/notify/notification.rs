@@ -1,0 +1,124 @@
+//! One mail to a sender, in the thread of her own, put together paragraph by paragraph.
+
+use std::sync::Arc;
+
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use crate::Gateway;
+use crate::brand::Brand;
+use crate::files::Content;
+use crate::i18n::Texts;
+use crate::message::{Attachment, Block, Message};
+use crate::model::{Mail, display_line};
+use crate::smtp::{self, Relay};
+
+/// The most characters that are quoted of a mail server's words.
+const MAX_QUOTE_CHARS: usize = 400;
+
+pub(super) struct Notification<'n> {
+    gateway: &'n Gateway,
+    mail: &'n Mail,
+    brand: Arc<Brand>,
+    texts: Texts,
+    message: Message,
+    has_certificate: bool,
+    /// Whether the mail's content is attached, so that there is a smaller form to fall back on.
+    pub(super) has_content: bool,
+}
+
+impl<'n> Notification<'n> {
+    /// `topic` tells it from the other notifications about this mail. `outcome` is the text that begins its subject.
+    pub(super) fn new(gateway: &'n Gateway, mail: &'n Mail, topic: &str, outcome: &str) -> Self {
+        let ((brand, texts), domain) =
+            (gateway.presentation(Some(&mail.sender), &mail.language), &gateway.config.domain);
+        let subject =
+            if mail.subject.is_empty() { texts.get("read-no-subject") } else { mail.subject.clone() };
+        let subject =
+            texts.format("notify-subject", &[("outcome", &texts.get(outcome)), ("subject", &subject)]);
+        // Not the mail's id, which is in the address for bounces: replies quote a Message-ID.
+        let digest = hex::encode(Sha256::digest(format!("Notice of {topic} for {}", mail.id)));
+        let mut message = Message {
+            trace: Vec::new(),
+            from: (texts.get("service-name"), format!("receipts@{domain}")),
+            to: mail.sender.clone(),
+            title: display_line(&subject, MAX_QUOTE_CHARS),
+            subject,
+            date: fairpost::now(),
+            id: format!("{}@{domain}", digest.get(..32).unwrap_or_default()),
+            fields: vec![("Auto-Submitted", "auto-replied".to_owned())],
+            blocks: Vec::new(),
+            attachments: Vec::new(),
+        };
+        message.in_reply_to(&mail.message_id);
+        Self { gateway, mail, brand, texts, message, has_certificate: false, has_content: false }
+    }
+
+    pub(super) fn say(&mut self, id: &str) {
+        self.message.blocks.push(Block::Paragraph(self.text(id, None)));
+    }
+
+    /// A paragraph with one more variable, whose value an outsider wrote.
+    pub(super) fn say_with(&mut self, id: &str, variable: &str, value: &str) {
+        let value = display_line(value, MAX_QUOTE_CHARS);
+        self.message.blocks.push(Block::Paragraph(self.text(id, Some((variable, &value)))));
+    }
+
+    /// Quotes a mail server.
+    pub(super) fn quote(&mut self, reason: &str) {
+        self.say_with("notify-reason", "reason", reason);
+    }
+
+    pub(super) fn show_code(&mut self, id: &str, code: &str) {
+        self.message.blocks.push(Block::Code { label: self.text(id, None), code: code.to_owned() });
+    }
+
+    /// Notes that the opening is attached, and says so if the gateway is about to delete its own.
+    pub(super) fn note_only_copy(&mut self) {
+        self.has_content = true;
+        if !self.gateway.config.keeps_content(&self.mail.sender) {
+            self.say("notify-opening-only-copy");
+        }
+    }
+
+    pub(super) fn attach(&mut self, name: &'static str, media_type: &'static str, content: Content) {
+        self.message.attachments.push(Attachment::File { name, media_type, content });
+    }
+
+    pub(super) fn attach_certificate(&mut self, explanation: &str, name: &'static str, pdf: Content) {
+        self.say(explanation);
+        self.attach(name, "application/pdf", pdf);
+        self.has_certificate = true;
+    }
+
+    pub(super) fn attach_mail(&mut self, mail: Vec<u8>) {
+        self.message.attachments.push(Attachment::Mail(mail));
+    }
+
+    /// The inner result is Postfix's answer.
+    pub(super) async fn send(self, relay: &Relay) -> anyhow::Result<Result<(), smtp::Error>> {
+        let Self { gateway, mail, brand, texts, mut message, has_certificate, .. } = self;
+        if let Some(url) = gateway.config.verification_page().filter(|_| has_certificate) {
+            let (label, introduction) = (texts.get("notify-verify-button"), texts.get("notify-verify"));
+            message.blocks.push(Block::Link { label, introduction, url });
+        }
+        message.blocks.push(Block::Note(texts.get("notify-footer")));
+        let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
+        Ok(relay.send(None, &mail.sender, written).await)
+    }
+
+    fn text(&self, id: &str, more: Option<(&str, &str)>) -> String {
+        let (mail, texts) = (self.mail, &self.texts);
+        let (until, decided) =
+            (texts.date(mail.expires), texts.date(mail.decided.unwrap_or(self.message.date)));
+        let mut variables = vec![
+            ("recipient", mail.recipient.as_str()),
+            ("until", &until),
+            ("decided", &decided),
+            ("domain", &self.gateway.config.domain),
+            ("exchange", &mail.exchange),
+        ];
+        variables.extend(more);
+        texts.format(id, &variables)
+    }
+}

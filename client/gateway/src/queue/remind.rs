@@ -1,0 +1,46 @@
+//! Reminds a recipient who has not answered.
+
+use fairpost::Span;
+
+use super::deliver::invitation;
+use super::poll::Question;
+use crate::Gateway;
+use crate::model::{Mail, Progress, Stage, Step};
+use crate::smtp::{self, ReturnPath};
+
+/// How long a reminder waits for an invitation that Postfix does not have yet.
+const INVITATION_WAIT: Span = Span::from_seconds(300);
+
+pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyhow::Result<Progress> {
+    let (now, store, detail) = (fairpost::now(), &gateway.store, number.to_string());
+    // After an outage several may be due. The last one is enough.
+    let next = mail.options.reminders.get(number + 1);
+    let is_overtaken = next.is_some_and(|next| mail.created.plus(next.span()) <= now);
+    let timeline = store.timeline(&mail.exchange).await?;
+    let is_sent = timeline.iter().any(|entry| entry.step == Step::Reminded && entry.detail == detail);
+    if mail.stage.is_end() || !mail.detail.is_empty() || mail.expires <= now || is_overtaken || is_sent {
+        return Ok(Progress::Done);
+    }
+    if mail.stage == Stage::Sealed {
+        return Ok(Progress::Again(now.plus(INVITATION_WAIT)));
+    }
+    // The recipient may have answered elsewhere since the last poll, and only the cluster knows.
+    let Question { cluster, identity, header } = Question::open(gateway, &mail).await?;
+    let verdict = cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await??;
+    if verdict.is_some() {
+        store.hurry_exchange(&mail.exchange).await?;
+        return Ok(Progress::Done);
+    }
+    let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let reminder = invitation(gateway, &mail, &texts).await?.reminder(number, now).write(&brand, &texts)?;
+    // Not the invitation's return path: a reminder that bounces must not withdraw a mail that has arrived.
+    let from = ReturnPath::Ignored.address(&gateway.config);
+    match gateway.relay.send(Some(&from), &mail.recipient, reminder).await {
+        Ok(()) => store.record(&mail.exchange, Step::Reminded, &detail).await?,
+        Err(smtp::Error::Permanent(reason)) => {
+            tracing::warn!(mail = mail.id, reason, "a reminder was refused")
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(Progress::Done)
+}

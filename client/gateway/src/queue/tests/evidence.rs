@@ -1,0 +1,297 @@
+//! Proofs of posting, openings, seals, reminders and retention: with a cluster and a mail server in this process.
+
+use std::io::Read as _;
+use std::sync::Arc;
+
+use fairpost::pades::testing::TimestampServer;
+use fairpost::pades::{self, Status, TrustedCas};
+use fairpost::{PostingProof, Proof, SealedMail, Span, Timestamp, Verdict, certificate, opening, verify};
+use mail_parser::{MessageParser, MimeHeaders as _};
+
+use super::verdicts::Post;
+use super::verdicts::support::Behaviour::{Dead, Honest};
+use crate::model::{Mail, Owner, Progress, Stage, Step, Task};
+use crate::queue::{attempt, cleanup, perform, take};
+use crate::store::listing::MailFilter;
+use crate::testing::{stored_file, submit, write_seal};
+use crate::{Config, Gateway, backup, evidence, export};
+
+const MAIL: &str = "From: anna@example.org\r\nSubject: =1+1;@SUM(A1)\r\nMessage-ID: <two@example.org>\r\n\r\nThe lease ends.\r\n";
+
+/// A mail as a mail program shows it.
+struct Shown {
+    subject: String,
+    text: String,
+    files: Vec<(String, Vec<u8>)>,
+}
+
+impl Post {
+    /// Opens the gateway again with these further tables, and submits a mail with these further header fields.
+    async fn submit(&mut self, tables: &str, fields: &str) -> Mail {
+        let path = self.gateway.config.keys.with_file_name("gateway.toml");
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(
+            &path,
+            format!(
+                "{text}pickup_url = 'https://pickup.example.org'\n[cards]\nask_providers = false\n{tables}"
+            ),
+        )
+        .unwrap();
+        self.gateway = Gateway::open(Config::read(&path).unwrap()).await.unwrap();
+        submit(&self.gateway, "anna@example.org", "ben@example.net", &format!("{fields}{MAIL}"))
+            .await
+            .unwrap()
+    }
+
+    /// Does all tasks that are due, and those that follow from them at once.
+    async fn run_due(&self) {
+        while let Some((taken, mail)) = take(&self.gateway, 1).await.pop() {
+            attempt(Arc::clone(&self.gateway), taken, mail).await;
+        }
+    }
+
+    async fn run(&self, task: Task) {
+        self.gateway.store.hurry(&task).await.unwrap();
+        self.run_due().await;
+    }
+
+    async fn current(&self, mail: &Mail) -> Mail {
+        self.gateway.store.mail(&mail.id).await.unwrap().unwrap()
+    }
+
+    /// The mails for this address since the last call. Others are dropped.
+    fn mails_for(&mut self, address: &str) -> Vec<Shown> {
+        let all = std::iter::from_fn(|| self.inbox.try_recv().ok());
+        let show = |bytes: &[u8]| {
+            let mail = MessageParser::new().parse(bytes).unwrap();
+            let files = mail
+                .attachments()
+                .map(|file| (file.attachment_name().unwrap().to_owned(), file.contents().to_vec()));
+            Shown {
+                subject: mail.subject().unwrap().to_owned(),
+                text: mail.body_text(0).unwrap().into_owned(),
+                files: files.collect(),
+            }
+        };
+        all.filter(|received| received.to.contains(address)).map(|received| show(&received.mail)).collect()
+    }
+
+    /// What a proof of posting and an opening show that was written.
+    fn written(&self, posting: &[u8], opening: &[u8]) -> String {
+        let trust = &self.world.trust;
+        let (posted, mut mail) =
+            (PostingProof::parse_for(posting, trust.cluster()).unwrap().verify(trust).unwrap(), Vec::new());
+        opening::check(&posted.terms, opening, &mut mail).unwrap();
+        String::from_utf8(mail).unwrap()
+    }
+}
+
+fn contents(pdf: &[u8]) -> certificate::Contents {
+    certificate::read(pdf).unwrap().unwrap()
+}
+
+fn days_later(days: u64) -> Timestamp {
+    fairpost::now().plus(Span::from_seconds(days * 86_400))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_notification_proves_posting_and_content() {
+    for keeps_content in [false, true] {
+        let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+        let mail = post.submit(&format!("[domains.'example.org']\nkeep_content = {keeps_content}"), "").await;
+        post.run_due().await;
+        let [first] = &post.mails_for("anna@")[..] else { panic!("one notification") };
+        assert_eq!(
+            (first.subject.as_str(), first.files[0].0.as_str()),
+            ("Sent: =1+1;@SUM(A1)", "posting.pdf")
+        );
+        let inside = contents(&first.files[0].1);
+        assert_eq!(post.written(&inside.proof, &inside.opening.unwrap()), MAIL);
+        assert_eq!(first.text.contains("We keep no copy"), !keeps_content);
+        assert_eq!(stored_file(&post.gateway, &mail.opening_file()).await.is_some(), keeps_content);
+
+        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        let last = contents(&post.mails_for("anna@")[0].files[0].1);
+        assert!(last.posting.is_some() && last.opening.is_some() == keeps_content);
+        let mut copy = Vec::new();
+        let ended = post.current(&mail).await;
+        evidence::recipient_certificate(&post.gateway, &ended)
+            .await
+            .unwrap()
+            .unwrap()
+            .read_to_end(&mut copy)
+            .unwrap();
+        let copy = contents(&copy);
+        assert!(copy.posting.is_some() && copy.opening.is_none() && copy.sealed.is_none());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_quorum_the_posting_follows_later() {
+    let mut post = Post::new([Dead; 4], 86_400, usize::MAX).await;
+    let mail = post.submit("", "").await;
+    let task = |stage| Task::Notify { mail: mail.id.clone(), stage };
+    let sent =
+        perform(&post.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone())).await.unwrap();
+    assert_eq!(sent, Progress::Reached { stage: Stage::Sent, at: None });
+    perform(&post.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
+    let first = post.mails_for("anna@").remove(0);
+    assert!(
+        first.text.contains("proof of posting is delayed") && first.files[0].0 == opening::FILE_NAME,
+        "{}",
+        first.text
+    );
+    let follow_up = Task::NotifyPosted { mail: mail.id.clone() };
+    assert!(post.gateway.store.has_task(&follow_up).await.unwrap());
+    assert!(matches!(perform(&post.gateway, &follow_up, Some(mail)).await.unwrap(), Progress::Again(_)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timestamp_outage_delays_certificates_and_loses_nothing() {
+    let (mut post, tsa) = (Post::new([Honest; 4], 86_400, usize::MAX).await, TimestampServer::start().await);
+    let tables = write_seal(post.gateway.config.keys.parent().unwrap(), &tsa.url());
+    let mail = post.submit(&tables, "").await;
+    tsa.set_down(true);
+    post.run_due().await;
+    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+    assert_eq!(post.current(&mail).await.stage, Stage::Withdrawn);
+    let [first] = &post.mails_for("anna@")[..] else { panic!("only the first notification") };
+    assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [opening::FILE_NAME]);
+    assert!(stored_file(&post.gateway, &mail.certificate_file()).await.is_none());
+
+    tsa.set_down(false);
+    for task in [
+        Task::NotifyPosted { mail: mail.id.clone() },
+        Task::Notify { mail: mail.id.clone(), stage: Stage::Withdrawn },
+    ] {
+        assert!(post.gateway.store.has_task(&task).await.unwrap());
+        post.run(task).await;
+    }
+    let later = post.mails_for("anna@");
+    assert_eq!(later.len(), 2);
+    for (_, pdf) in later.iter().map(|mail| &mail.files[0]) {
+        let report = pades::verify(pdf, &TrustedCas::default());
+        assert!(report.status == Status::Intact && report.timestamp.is_some(), "{report:?}");
+        assert_eq!(
+            post.written(&contents(pdf).posting.unwrap_or(contents(pdf).proof), &first.files[0].1),
+            MAIL
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reminders_go_once_and_not_after_verdicts() {
+    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let mail = post.submit("[provider]\nreminders = ['1d', '2d']", "").await;
+    post.run_due().await;
+    assert_eq!(post.mails_for("ben@").len(), 1);
+    let (second, remind) = (Gateway::open(post.gateway.config.clone()).await.unwrap(), |number| {
+        Task::Remind { mail: mail.id.clone(), number }
+    });
+    let due = mail.created.plus(Span::from_seconds(86_400));
+    let (one, two) = tokio::join!(post.gateway.store.take_tasks(due, 9), second.store.take_tasks(due, 9));
+    let taken: Vec<_> = [one.unwrap(), two.unwrap()]
+        .concat()
+        .into_iter()
+        .filter(|taken| taken.task.kind() == "remind")
+        .collect();
+    assert_eq!(taken.iter().map(|taken| &taken.task).collect::<Vec<_>>(), [&remind(0)]);
+    // The second run is that of a gateway which has taken the task over from one that died.
+    for gateway in [&post.gateway, &second] {
+        perform(gateway, &remind(0), Some(post.current(&mail).await)).await.unwrap();
+    }
+    let [reminder] = &post.mails_for("ben@")[..] else { panic!("one reminder") };
+    assert!(
+        reminder.subject.starts_with("Reminder: ") && reminder.text.contains("https://pickup.example.org/m/")
+    );
+
+    // A verdict that the gateway has not heard of.
+    let sealed =
+        SealedMail::read(stored_file(&second, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();
+    let sender = second.customers.identity(&mail.sender).await.unwrap();
+    second.clusters.get("one").unwrap().client.withdraw(&sender, &sealed).await.unwrap();
+    post.run(remind(1)).await;
+    assert!(post.mails_for("ben@").is_empty() && post.current(&mail).await.stage == Stage::Withdrawn);
+    let steps: Vec<_> =
+        second.store.timeline(&mail.exchange).await.unwrap().iter().map(|entry| entry.step).collect();
+    assert_eq!(steps, [Step::Invited, Step::Reminded]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_mails_get_certificates_but_no_notifications() {
+    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let mail = post.submit("", "Fairpost-Notify: no\r\n").await;
+    assert!(stored_file(&post.gateway, &mail.opening_file()).await.is_none());
+    post.run_due().await;
+    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+    assert!(post.mails_for("anna@").is_empty());
+    assert!(contents(&stored_file(&post.gateway, &mail.certificate_file()).await.unwrap()).posting.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evidence_outlasts_content_and_is_exported() {
+    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let mail =
+        post.submit("[evidence]\nkeep_days = 3653\n[domains.'example.org']\nkeep_content = true", "").await;
+    post.run_due().await;
+    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+    let (gateway, out) = (&post.gateway, tempfile::tempdir().unwrap());
+    let export = async |gateway: &Gateway, name: &str| {
+        let (owner, directory) = (Owner::Domain("example.org".to_owned()), out.path().join(name));
+        let filter = MailFilter {
+            recipient: Some(mail.recipient.clone()),
+            stage: Some(Stage::Withdrawn),
+            ..MailFilter::default()
+        };
+        let exported = Box::pin(export::export(gateway, &owner, &filter, true, &directory)).await.unwrap();
+        assert_eq!((exported.mails, exported.missing_files), (1, vec![]));
+        let mut index = csv::Reader::from_path(directory.join("index.csv")).unwrap();
+        let row = index.records().next().unwrap().unwrap();
+        (
+            row[3].to_owned(),
+            row[12].to_owned(),
+            contents(&std::fs::read(directory.join(&row[11]).join("certificate.pdf")).unwrap()),
+        )
+    };
+    let (subject, files, _) = export(gateway, "fresh").await;
+    assert_eq!(
+        (subject.as_str(), files.as_str()),
+        ("'=1+1;'@SUM(A1)", "posting.cbor certificate.pdf proof.cbor message.opening")
+    );
+
+    assert_eq!(cleanup::remove_old(gateway, days_later(100)).await.unwrap(), 1);
+    for file in mail.content_files() {
+        assert!(stored_file(gateway, &file).await.is_none(), "{file}");
+    }
+    assert!(gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().is_none());
+    assert!(
+        backup::save(&gateway.config, &out.path().join("backup")).await.unwrap().missing_files.is_empty()
+    );
+    let config = Config { data: out.path().join("restored"), ..gateway.config.clone() };
+    assert!(backup::restore(&config, &out.path().join("backup")).await.unwrap().missing_files.is_empty());
+    let restored = Gateway::open(config).await.unwrap();
+    let (subject, files, inside) = export(&restored, "old").await;
+    assert_eq!((subject.as_str(), files.as_str()), ("", "posting.cbor certificate.pdf proof.cbor"));
+    assert!(inside.posting.is_some() && inside.sealed.is_none() && inside.opening.is_none());
+    assert_eq!(
+        verify::verify(&Proof::parse(&inside.proof).unwrap(), &post.world.trust).unwrap().verdict,
+        Verdict::Withdrawn
+    );
+
+    assert_eq!(cleanup::remove_old(gateway, days_later(3600)).await.unwrap(), 0);
+    assert_eq!(cleanup::remove_old(gateway, days_later(3700)).await.unwrap(), 1);
+    restored.store.erase(&mail.sender).await.unwrap();
+    for gateway in [gateway, &restored] {
+        let store = &gateway.store;
+        assert!(
+            store.posting(&mail.exchange).await.unwrap().is_none()
+                && store.timeline(&mail.exchange).await.unwrap().is_empty()
+        );
+        assert!(stored_file(gateway, &mail.evidence_file()).await.is_none());
+    }
+    let usage = restored.store.usage(None, None).await.unwrap();
+    assert_eq!(
+        usage.iter().map(|usage| (usage.sender.as_deref(), usage.mails)).collect::<Vec<_>>(),
+        [(None, 2)]
+    );
+}

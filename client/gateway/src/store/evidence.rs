@@ -1,0 +1,85 @@
+//! Proofs of posting and time lines.
+
+use fairpost::Timestamp;
+use sqlx::{AnyConnection, Row as _};
+
+use super::{Result, Store, millis, tasks, time};
+use crate::model::{Mail, Step, TimelineEntry};
+
+/// Whoever has a link can ask for codes without end. Only the newest so many entries of one kind are kept.
+const MAX_PER_STEP: i64 = 20;
+
+impl Store {
+    /// Stores a mail's proof of posting, unless it has one, and starts the notification that waits for it.
+    pub(crate) async fn add_posting(&self, mail: &Mail, posted: Timestamp, proof: &[u8]) -> Result<()> {
+        let (id, exchange, proof) = (mail.id.clone(), mail.exchange.clone(), self.encrypt(proof)?);
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                // The row lock orders this against the change of stage that schedules the notification.
+                let update = sqlx::query("UPDATE mails SET posted = $2 WHERE id = $1 AND posted IS NULL");
+                if update.bind(&id).bind(millis(posted)).execute(&mut *connection).await?.rows_affected() > 0
+                {
+                    let insert = sqlx::query("INSERT INTO postings (exchange, proof) VALUES ($1, $2)");
+                    insert.bind(exchange).bind(proof).execute(&mut *connection).await?;
+                    tasks::release_notifications(connection, &id).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await?;
+        self.announce_task();
+        Ok(())
+    }
+
+    /// The proof of posting of this exchange.
+    pub(crate) async fn posting(&self, exchange: &str) -> Result<Option<Vec<u8>>> {
+        let query = sqlx::query("SELECT proof FROM postings WHERE exchange = $1").bind(exchange);
+        let row = self.database.fetch_optional(query).await?;
+        row.map(|row| self.decrypt(&row.try_get::<Vec<u8>, _>("proof")?)).transpose()
+    }
+
+    /// Adds what has just happened to an exchange's time line.
+    pub(crate) async fn record(&self, exchange: &str, step: Step, detail: &str) -> Result<()> {
+        let (exchange, detail) = (exchange.to_owned(), detail.to_owned());
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                record(connection, &exchange, step, &detail).await?;
+                let prune = "DELETE FROM timeline WHERE exchange = $1 AND step = $2 AND happened < (SELECT happened \
+                             FROM timeline WHERE exchange = $1 AND step = $2 ORDER BY happened DESC LIMIT 1 OFFSET $3)";
+                let prune = sqlx::query(prune).bind(exchange).bind(step.name()).bind(MAX_PER_STEP - 1);
+                prune.execute(connection).await.map(drop)
+            })
+        });
+        change.await
+    }
+
+    /// An exchange's time line, the oldest entry first.
+    pub(crate) async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
+        let query =
+            sqlx::query("SELECT * FROM timeline WHERE exchange = $1 ORDER BY happened").bind(exchange);
+        let mut entries = Vec::new();
+        for row in self.database.fetch_all(query).await? {
+            let name: &str = row.try_get("step")?;
+            if let Some(step) = Step::ALL.into_iter().find(|step| step.name() == name) {
+                entries.push(TimelineEntry {
+                    at: time(row.try_get("happened")?),
+                    step,
+                    detail: row.try_get("detail")?,
+                });
+            }
+        }
+        Ok(entries)
+    }
+}
+
+pub(super) async fn record(
+    connection: &mut AnyConnection,
+    exchange: &str,
+    step: Step,
+    detail: &str,
+) -> Result<()> {
+    let insert = "INSERT INTO timeline (exchange, step, happened, detail) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
+    let insert =
+        sqlx::query(insert).bind(exchange).bind(step.name()).bind(millis(fairpost::now())).bind(detail);
+    insert.execute(connection).await.map(drop)
+}

@@ -1,0 +1,115 @@
+//! An owner's mails and events, page by page, the newest first.
+
+use fairpost::{Address, Timestamp};
+use sqlx::Row as _;
+
+use super::mails::reference_hash;
+use super::{Result, Store, millis, time, unreadable};
+use crate::model::{Mail, Owner, Stage};
+
+/// A position in a list: the time in milliseconds and the id of the last item before it.
+pub(crate) type Cursor = (i64, String);
+
+/// Which mails are listed. Each field that is set narrows the list.
+#[derive(Clone, Debug, Default)]
+pub struct MailFilter {
+    /// At this stage.
+    pub stage: Option<Stage>,
+    /// To this address, in any letter case.
+    pub recipient: Option<Address>,
+    /// With this reference.
+    pub reference: Option<String>,
+    /// Submitted at or after this time.
+    pub created_from: Option<Timestamp>,
+    /// Submitted before this time.
+    pub created_before: Option<Timestamp>,
+}
+
+/// That a mail reached a stage.
+pub(crate) struct EventRecord {
+    pub(crate) mail: String,
+    pub(crate) stage: Stage,
+    pub(crate) created: Timestamp,
+}
+
+impl EventRecord {
+    pub(crate) fn cursor(&self) -> Cursor {
+        (millis(self.created), format!("{}_{}", self.mail, self.stage.name()))
+    }
+}
+
+impl Store {
+    pub(crate) async fn mails_of(
+        &self,
+        owner: &Owner,
+        filter: &MailFilter,
+        after: Option<Cursor>,
+        limit: u32,
+    ) -> Result<Vec<Mail>> {
+        let conditions = [
+            (owner_column(owner, "lower(sender)"), Some(owner.to_string().to_ascii_lowercase())),
+            ("stage", filter.stage.map(|stage| stage.name().to_owned())),
+            (
+                "lower(recipient)",
+                filter.recipient.as_ref().map(|address| address.as_str().to_ascii_lowercase()),
+            ),
+            ("reference_hash", filter.reference.as_deref().map(reference_hash)),
+        ];
+        let end = (filter.created_before.map_or(i64::MAX, millis), String::new());
+        let (created, id) = after.map_or(end.clone(), |after| after.min(end));
+        let (clause, values) = equalities(conditions, 5);
+        let query = format!(
+            "SELECT * FROM mails WHERE (created, id) < ($1, $2) AND created >= $3{clause} ORDER BY created DESC, id DESC LIMIT $4"
+        );
+        let query = sqlx::query(&query).bind(created).bind(id).bind(filter.created_from.map_or(0, millis));
+        self.fetch_mails(
+            values.into_iter().fold(query.bind(i64::from(limit)), |query, value| query.bind(value)),
+        )
+        .await
+    }
+
+    pub(crate) async fn events_of(
+        &self,
+        owner: &Owner,
+        stage: Option<Stage>,
+        mail: Option<String>,
+        after: Option<Cursor>,
+        limit: u32,
+    ) -> Result<Vec<EventRecord>> {
+        let conditions = [
+            (owner_column(owner, "sender"), Some(owner.to_string().to_ascii_lowercase())),
+            ("stage", stage.map(|stage| stage.name().to_owned())),
+            ("mail", mail),
+        ];
+        let ((created, id), (clause, values)) =
+            (after.unwrap_or((i64::MAX, String::new())), equalities(conditions, 4));
+        let query = format!(
+            "SELECT mail, stage, created FROM api_events WHERE created <= $1 AND (created < $1 OR mail || '_' || stage < $2)\
+             {clause} ORDER BY created DESC, mail || '_' || stage DESC LIMIT $3"
+        );
+        let query = sqlx::query(&query).bind(created).bind(id).bind(i64::from(limit));
+        let rows =
+            self.database.fetch_all(values.into_iter().fold(query, |query, value| query.bind(value))).await?;
+        let read = |row: &sqlx::any::AnyRow| {
+            let stage = Stage::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))?;
+            Ok(EventRecord { mail: row.try_get("mail")?, stage, created: time(row.try_get("created")?) })
+        };
+        rows.iter().map(read).collect()
+    }
+}
+
+const fn owner_column(owner: &Owner, sender: &'static str) -> &'static str {
+    match owner {
+        Owner::Address(_) => sender,
+        Owner::Domain(_) => "domain",
+    }
+}
+
+/// ` AND column = $n` for each value that is set, counted from `first`, so that the planner can choose an index.
+fn equalities<const N: usize>(
+    conditions: [(&str, Option<String>); N],
+    first: usize,
+) -> (String, Vec<String>) {
+    let set = conditions.into_iter().filter_map(|(column, value)| Some((column, value?)));
+    set.zip(first..).map(|((column, value), place)| (format!(" AND {column} = ${place}"), value)).unzip()
+}

@@ -1,0 +1,109 @@
+//! Counts of mails and SMS by sender and month, for billing. They outlast the mails.
+
+use fairpost::{Address, Timestamp};
+use serde::Serialize;
+use sqlx::{AnyConnection, Row as _};
+use utoipa::ToSchema;
+
+use super::{Result, Store};
+use crate::model::{Owner, domain};
+
+const SHARDS: u8 = 8;
+
+/// What one sender used in one month.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Usage {
+    /// The calendar month, in UTC.
+    #[schema(example = "2026-03")]
+    pub month: String,
+    /// The customer domain.
+    #[schema(example = "example.org")]
+    pub domain: String,
+    /// The sender; null for the sum of senders who were erased.
+    #[schema(required, format = Email, example = "anna@example.org")]
+    pub sender: Option<String>,
+    /// Mails submitted: one for each recipient.
+    #[schema(example = 1200)]
+    pub mails: u64,
+    /// Codes sent by SMS.
+    #[schema(example = 85)]
+    pub sms: u64,
+}
+
+impl Store {
+    /// The usage of one owner or of all, in one month (`2026-03`) or in all; the newest month first.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn usage(&self, owner: Option<&Owner>, month: Option<&str>) -> Result<Vec<Usage>> {
+        let (domain, sender) = match owner {
+            Some(Owner::Address(address)) => (domain(address), address.as_str()),
+            Some(Owner::Domain(name)) => (name.as_str(), ""),
+            None => ("", ""),
+        };
+        let by_domain = if owner.is_some() { "domain = $1" } else { "$1 = ''" };
+        let query = format!(
+            "SELECT month, domain, sender, CAST(SUM(mails) AS BIGINT) AS mails, CAST(SUM(sms) AS BIGINT) AS sms \
+             FROM usage_counts WHERE {by_domain} AND (sender = $2 OR $2 = '') AND (month = $3 OR $3 = '') \
+             GROUP BY month, domain, sender ORDER BY month DESC, domain, sender"
+        );
+        let query = sqlx::query(&query)
+            .bind(domain)
+            .bind(sender.to_ascii_lowercase())
+            .bind(month.unwrap_or_default());
+        let read = |row: &sqlx::any::AnyRow| {
+            Ok(Usage {
+                month: row.try_get("month")?,
+                domain: row.try_get("domain")?,
+                sender: Some(row.try_get::<String, _>("sender")?).filter(|sender| !sender.is_empty()),
+                mails: row.try_get::<i64, _>("mails")?.unsigned_abs(),
+                sms: row.try_get::<i64, _>("sms")?.unsigned_abs(),
+            })
+        };
+        self.database.scan(query).await?.iter().map(read).collect()
+    }
+
+    pub(crate) async fn count_sms(&self, sender: &Address) -> Result<()> {
+        let (sender, now) = (sender.clone(), fairpost::now());
+        self.database
+            .change(move |connection| Box::pin(async move { count(connection, &sender, now, 0, 1).await }))
+            .await
+    }
+}
+
+/// Whether this is a month as [`Store::usage`] takes it.
+pub fn is_month(text: &str) -> bool {
+    text.len() == 7 && format!("{text}-01").parse::<jiff::civil::Date>().is_ok()
+}
+
+pub(super) async fn count(
+    connection: &mut AnyConnection,
+    sender: &Address,
+    at: Timestamp,
+    mails: i64,
+    sms: i64,
+) -> Result<()> {
+    let month: String = at.to_string().chars().take(7).collect();
+    let upsert = "INSERT INTO usage_counts (domain, month, sender, shard, mails, sms) VALUES ($1, $2, $3, $4, $5, $6) \
+                  ON CONFLICT (domain, month, sender, shard) \
+                  DO UPDATE SET mails = usage_counts.mails + $5, sms = usage_counts.sms + $6";
+    let upsert =
+        sqlx::query(upsert).bind(domain(sender)).bind(month).bind(sender.as_str().to_ascii_lowercase());
+    upsert
+        .bind(i64::from(rand::random::<u8>() % SHARDS))
+        .bind(mails)
+        .bind(sms)
+        .execute(connection)
+        .await
+        .map(drop)
+}
+
+/// Statements that take a sender's name (`$1`) off her counts. Her domain's bill stays the same.
+pub(super) const ANONYMIZE: [&str; 2] = [
+    "INSERT INTO usage_counts (domain, month, sender, shard, mails, sms) \
+     SELECT domain, month, '', shard, mails, sms FROM usage_counts WHERE sender = $1 \
+     ON CONFLICT (domain, month, sender, shard) \
+     DO UPDATE SET mails = usage_counts.mails + excluded.mails, sms = usage_counts.sms + excluded.sms",
+    "DELETE FROM usage_counts WHERE sender = $1",
+];

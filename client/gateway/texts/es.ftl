@@ -1,0 +1,329 @@
+### Spanish. Machine-written: no native speaker has read it yet.
+
+## Names, dates and labels
+
+language-name = Español
+service-name = Correo certificado
+date = { $day } de { $month } de { $year }, { $time } ({ $zone })
+day = { $day } de { $month } de { $year }
+month-1 = enero
+month-2 = febrero
+month-3 = marzo
+month-4 = abril
+month-5 = mayo
+month-6 = junio
+month-7 = julio
+month-8 = agosto
+month-9 = septiembre
+month-10 = octubre
+month-11 = noviembre
+month-12 = diciembre
+in-days = { $count ->
+    [one] en { $count } día
+   *[other] en { $count } días
+}
+in-hours = { $count ->
+    [one] en { $count } hora
+   *[other] en { $count } horas
+}
+in-minutes = { $count ->
+    [one] en { $count } minuto
+   *[other] en { $count } minutos
+}
+label-from = De
+label-to = Para
+label-copy = Copia a
+label-sent = Enviado
+label-until = Se puede aceptar hasta
+label-languages = Idioma
+label-help = Ayuda
+label-privacy = Privacidad
+label-legal = Aviso legal
+label-provider = Servicio de correo certificado de { $provider }
+label-verified = dirección verificada
+
+## The invitation, reminders and the code mail
+
+invitation-subject = Correo certificado de { $sender }
+invitation-page = Se abre en esta página:
+invitation-looking =
+    Ver la página no confirma nada. Muestra quién escribe y qué significa confirmar; después decide usted.
+invitation-decline = Si no quiere el correo, puede rechazarlo allí o no hacer nada.
+invitation-program =
+    Lo abre el servicio de correo certificado de su proveedor. Si usted mismo usa el programa fairpost, guarde el
+    adjunto y empiece con:
+invitation-late = Verlo no confirma nada. Pasado ese plazo queda cerrado.
+invitation-what = { $sender } le ha enviado un correo certificado. Podrá leerlo cuando haya confirmado su recepción.
+invitation-button = Ver el correo certificado
+invitation-safety = Nunca le pediremos la contraseña de su buzón ni ningún pago.
+invitation-attachment =
+    El adjunto message.fairpost es el propio correo, cifrado. No necesita abrirlo. Consérvelo: permite comprobar más
+    adelante que no se ha modificado nada.
+reminder-subject = Recordatorio: correo certificado de { $sender }
+reminder-title = Tiene un correo certificado pendiente
+reminder-what = Todavía no ha aceptado ni rechazado el correo certificado de { $sender }.
+reminder-earlier = Para responder, abra nuestro mensaje anterior «{ $subject }».
+code-mail-subject = Su código para el correo de { $sender }
+code-mail-code = Su código:
+code-mail-where = Escríbalo en la página que lo ha pedido:
+code-mail-validity =
+    Es válido durante 15 minutos y demuestra que el correo certificado de { $sender } le llega a usted y a nadie más.
+code-mail-warning =
+    ¿No ha pedido un código? Entonces no haga nada. No se lo dé a nadie: con él alguien podría aceptar el correo en su
+    nombre.
+
+## The recipient's pages
+
+look-title = Tiene un correo certificado
+look-meaning = Qué significa aceptar
+look-you-read = Puede leer el correo de inmediato, guardarlo o recibirlo en su buzón.
+look-sender-proves = { $sender } recibe una prueba de que lo ha aceptado, con fecha y hora. No podrá deshacerlo.
+look-nothing-yet = Hasta ahora no ha ocurrido nada: abrir esta página no confirma nada, y también puede rechazarlo.
+look-otherwise =
+    Si no lo acepta ni lo rechaza a tiempo, el correo queda cerrado para siempre y se informa de ello a { $sender }.
+look-accepted = Ha aceptado este correo
+look-read-again = Puede volver a leerlo. Como solo se le muestra a usted, antes le enviamos un código nuevo.
+look-late = El plazo para aceptar este correo ha terminado
+look-late-help =
+    Se podía aceptar hasta el { $until }. ¿Lo aceptó antes y no obtuvo respuesta? Pida un código y lo comprobaremos.
+code-first = Demuestre que es usted
+code-why = Enviamos un código de seis cifras a { $recipient }. Con ello aún no acepta el correo.
+code-send = Enviarme el código
+code-second = Escriba el código
+code-label = Código del mensaje (seis cifras)
+code-hint = Lo hemos enviado a { $recipient }. Es válido hasta las { $time }.
+code-accept = Aceptar y leer el correo
+code-read = Leer el correo
+code-ask = Comprobar
+code-decline = Rechazar el correo
+code-missed = ¿No ha recibido el código? Mire en la carpeta de spam o pida uno nuevo. Entonces solo valdrá el nuevo.
+code-again = Enviar un código nuevo
+code-missing = Escriba las seis cifras que figuran en nuestro mensaje.
+code-wrong = El código no es correcto. Escriba el de nuestro último mensaje. Intentos restantes: { $left }.
+code-old = Este código ya no es válido. Pida uno nuevo.
+code-closed =
+    Se ha escrito diez veces un código incorrecto. Para proteger su correo, no se admite ninguno hasta las { $time }.
+    Vuelva después a esta página y pida un código nuevo. ¿No fue usted? Entonces otra persona conoce el enlace de esta
+    página. Sin un código de su buzón nadie puede leer ni aceptar el correo.
+code-too-many =
+    Se han enviado cinco códigos en una hora. Use el de nuestro último mensaje o pida otro después de las { $time }.
+code-bounced =
+    No se pudo entregar a { $recipient } el mensaje con el código. Compruebe que su buzón tiene espacio y admite
+    nuestros mensajes, y pida un código nuevo.
+code-unsent = No se ha podido enviar el código. No se ha perdido nada: inténtelo de nuevo en unos minutos.
+decline-title = ¿Rechazar este correo definitivamente?
+decline-meaning = Nunca podrá leerlo, y { $sender } recibirá una prueba de que lo ha rechazado. No se puede deshacer.
+decline-sure = Sí, rechazarlo definitivamente
+decline-back = No, volver
+end-expired-title = Este correo ya no se puede abrir
+end-expired =
+    Se podía aceptar hasta el { $until } y nadie lo hizo. Si lo necesita, pida a { $sender } que lo envíe de nuevo.
+end-withdrawn-title = Este correo fue retirado
+end-withdrawn =
+    { $sender } lo retiró antes de que fuera aceptado. Ya no se puede abrir y usted no tiene que hacer nada.
+end-undeliverable-title = Este correo no se pudo entregar
+end-undeliverable =
+    Un servidor de correo informó de que la invitación no le llegó, por lo que el correo se retiró automáticamente. Ya
+    no se puede abrir. Si lo necesita, pida a { $sender } que lo envíe de nuevo.
+end-refused-title = Ha rechazado este correo
+end-refused =
+    Ya no se puede abrir, y { $sender } tiene una prueba de que lo rechazó. Si finalmente lo necesita, pida a
+    { $sender } que lo envíe de nuevo.
+copy-link = Descargar su certificado (PDF)
+copy-help = Acredita qué ocurrió con este correo y cuándo. Cualquiera puede verificarlo.
+copy-later-title = El certificado aún no está listo
+copy-later = No se ha perdido nada. Inténtelo de nuevo en unos minutos.
+
+## The second factor
+
+factor-title = Confirme su identidad
+factor-continue = Continuar
+factor-closed = Ha habido diez intentos fallidos. Para proteger su correo, podrá volver a intentarlo a las { $time }.
+factor-passphrase = También necesita una frase de acceso, que { $sender } le comunica por separado.
+factor-passphrase-label = Frase de acceso
+factor-passphrase-wrong = La frase de acceso no es correcta. Intentos restantes: { $left }.
+factor-sms = También necesita un código que enviamos por SMS a su número terminado en { $digits }.
+factor-sms-label = Código del SMS (seis cifras)
+factor-sms-again = Enviar otro SMS
+factor-sms-missing = Escriba las seis cifras del SMS.
+factor-sms-wrong = El código no es correcto. Escriba el de nuestro último SMS. Intentos restantes: { $left }.
+factor-sms-too-many = Se han enviado cinco SMS en una hora. Use el último o pida otro después de las { $time }.
+factor-sms-unsent = No se ha podido enviar el SMS. No se ha perdido nada: inténtelo de nuevo en unos minutos.
+factor-sms-text = { $code } es su código para el correo certificado de { $sender }. No lo comparta.
+factor-login = También debe iniciar sesión con { $service }.
+factor-login-button = Iniciar sesión con { $service }
+factor-login-done = Ha iniciado sesión como { $name }. El correo todavía no está aceptado.
+factor-login-unavailable =
+    { $service } no está disponible en este momento. No se ha perdido nada: inténtelo de nuevo en unos minutos.
+factor-login-invalid =
+    El inicio de sesión se canceló, caducó o no se pudo verificar. No se ha firmado nada. Vuelva a iniciar sesión.
+factor-login-other-person =
+    La cuenta utilizada no es la que indicó { $sender }. No se ha firmado nada. Use la cuenta del destinatario o pida a
+    { $sender } que revise los datos.
+
+## The opened mail
+
+read-no-subject = (sin asunto)
+read-text = Texto del correo
+read-remote-pictures = Las imágenes de internet no se cargan, porque revelarían al remitente cuándo y dónde lee usted.
+read-alone = Mostrar el texto en una página aparte
+read-links = Los enlaces del texto llevan a:
+read-cut = El texto es muy largo y solo se muestra el principio. Descargue el correo completo para leerlo todo.
+read-empty = El correo no tiene texto.
+read-unreadable = Este correo no se puede mostrar aquí. Descárguelo y ábralo con su programa de correo.
+read-files = Adjuntos
+read-file = Adjunto { $number }
+read-forwarded = Mensaje reenviado
+read-incomplete = Esta página no muestra todo el contenido del correo.
+read-encrypted = Parte del contenido está cifrado (S/MIME o PGP). Ábralo con el programa de correo que tiene su clave.
+read-wrapper = Parte del contenido está en un formato que no se pudo abrir aquí.
+read-styles = Parte del formato no se muestra, lo que puede cambiar el sentido del texto.
+read-pictures = Algunas imágenes no se pueden mostrar en el texto. Las que están adjuntas aparecen abajo.
+read-embedded = Los formularios, vídeos y otros contenidos incrustados no funcionan aquí.
+read-text-pictures = Imágenes del texto:
+read-sources = Otras versiones del contenido:
+read-source = Versión { $number }
+read-event = Cita
+read-event-cancelled = Cita cancelada
+read-event-start = Inicio
+read-event-end = Fin
+read-event-place = Lugar
+read-event-organizer = Organizador
+read-event-recurring = Esta cita se repite. El archivo de calendario contiene todas las fechas.
+read-keep = Conservar el correo
+read-whole = Descargar el correo completo
+read-whole-help = Como archivo (.eml) que abren los programas de correo.
+read-deliver = Entregarlo en mi buzón
+read-deliver-help = Lo enviamos a { $recipient } como un correo normal, con todos los adjuntos.
+read-delivered-title = El correo está en camino
+read-delivered = Estará en el buzón de { $recipient } en un momento.
+read-undelivered-title = No se pudo enviar el correo
+read-undelivered = Sigue estando aquí. Inténtelo de nuevo en unos minutos o descárguelo.
+read-leave = Cerrar el correo
+read-leave-help = ¿Alguien más usa este ordenador? Cierre el correo antes de irse.
+read-left-title = El correo está cerrado
+read-left = Para volver a leerlo, abra el enlace de su mensaje.
+read-to-mail = Volver al correo
+
+## Error pages
+
+fault-no-mail-title = No hay ningún correo en este enlace
+fault-no-mail =
+    Quizá falte una parte del enlace: ábralo otra vez desde el mensaje que recibió. Los correos se conservan aquí solo
+    por un tiempo limitado. Si el suyo es antiguo, pida al remitente que lo envíe de nuevo.
+fault-later-title = Todavía no ha funcionado. Inténtelo de nuevo
+fault-later =
+    Los servidores que registran su respuesta no están disponibles en este momento. No se ha perdido nada. Puede volver
+    a pulsar el botón: su respuesta cuenta una sola vez.
+fault-try-again = Intentar de nuevo
+fault-undecided-title = Todavía no está decidido
+fault-undecided =
+    Su respuesta llegó muy tarde y los servidores aún están determinando si cuenta. Inténtelo de nuevo en unos minutos.
+fault-identify-title = Demuestre de nuevo que es usted
+fault-identify =
+    Tras un código, el correo se muestra durante una hora. Pida un código nuevo. ¿Acaba de escribir uno? Entonces su
+    navegador no guarda cookies: permítalas para esta página.
+fault-elsewhere-title = No se ha hecho nada
+fault-elsewhere = La solicitud procedía de otro sitio web. Abra el enlace de su correo y continúe desde allí.
+fault-certificate-rejected-title = No se puede responder a este correo
+fault-certificate-rejected =
+    Un certificado del que depende fue revocado o ya no es válido, por lo que su respuesta no se registró. No es culpa
+    suya y no servirá volver a intentarlo. Pida a { $sender } que envíe el correo de nuevo.
+fault-foreign-key-title = Este correo no se puede abrir aquí
+fault-foreign-key =
+    Está cifrado para una clave suya que este servicio no tiene. Abra el adjunto de la invitación con el programa
+    fairpost o pida a { $sender } que envíe el correo de nuevo.
+fault-ours-title = Algo ha fallado aquí
+fault-ours =
+    No es culpa suya y su correo no se ha perdido. Inténtelo de nuevo en unos minutos. Si continúa, avise al
+    responsable de este servicio.
+fault-fraud-title = Este correo no contiene lo que se firmó
+fault-fraud =
+    { $sender } firmó un correo y cifró otro, por lo que no se puede mostrar. No es culpa suya y se puede probar. Pida
+    una explicación a { $sender }.
+fault-fraud-proof-title = Conserve la prueba
+fault-fraud-proof =
+    Guarde ambos archivos. Con ellos cualquiera puede comprobar lo que hizo { $sender }, incluso sin esta página, con
+    el programa fairpost:
+fault-back = Volver al correo
+fault-login-title = Este inicio de sesión ya no es válido
+fault-login = Ha caducado o ya se utilizó. No se ha firmado nada. Abra el enlace de su correo y continúe desde allí.
+
+## Notifications to the sender
+
+outcome-sent = Enviado
+outcome-posted = Prueba de envío
+outcome-accepted = Aceptado
+outcome-refused = Rechazado
+outcome-expired = No aceptado a tiempo
+outcome-withdrawn = Retirado
+outcome-undeliverable = No entregable
+outcome-delayed = Retrasado
+outcome-reply = Respuesta automática
+outcome-problem = Problema de entrega
+notify-sent = Su correo certificado a { $recipient } está sellado y en camino.
+notify-sent-until = Se puede aceptar hasta el { $until }. Le avisaremos cuando ocurra, o si no ocurre.
+notify-accepted = { $recipient } ha aceptado su correo certificado: { $decided }.
+notify-refused = { $recipient } ha rechazado su correo certificado: { $decided }. Ya nadie puede abrirlo.
+notify-expired =
+    { $recipient } no aceptó a tiempo su correo certificado. El plazo terminó el { $until }. Ya nadie puede abrirlo;
+    puede enviarlo de nuevo.
+notify-withdrawn = Su correo certificado a { $recipient } fue retirado: { $decided }. Ya nadie puede abrirlo.
+notify-undeliverable =
+    Su correo certificado a { $recipient } no se pudo entregar y fue retirado. Ya nadie puede abrirlo.
+notify-reason = El servidor de correo respondió: { $reason }
+notify-check-address = Compruebe la dirección y envíe el correo de nuevo.
+notify-certificate-accepted =
+    El adjunto certificate.pdf lo prueba ante cualquiera. Consérvelo. Contiene su correo: quien tenga el archivo puede
+    leerlo.
+notify-certificate-expired =
+    El adjunto certificate.pdf prueba ante cualquiera que el correo no fue aceptado. No prueba el motivo.
+notify-certificate = El adjunto certificate.pdf lo prueba ante cualquiera.
+notify-certificate-without-mail =
+    El adjunto certificate.pdf lo prueba ante cualquiera. No contiene su correo, porque el archivo sería demasiado
+    grande. Puede obtener el certificado completo de { $domain }: pida el del intercambio { $exchange }.
+notify-footer = Este mensaje lo ha escrito una máquina. Nadie lee las respuestas.
+notify-subject = { $outcome }: { $subject }
+notify-posting =
+    El adjunto posting.pdf prueba cuándo envió su correo a { $recipient }, aunque nadie llegue a responder. Consérvelo.
+notify-posting-later = La prueba de envío se ha retrasado y llegará en otro mensaje.
+notify-opening-inside =
+    El archivo contiene su correo, de modo que también prueba lo que escribió. Quien tenga el archivo puede leerlo.
+notify-opening-file =
+    El adjunto message.opening contiene su correo. Junto con un certificado prueba lo que escribió. Consérvelo.
+notify-opening-only-copy = No conservamos ninguna copia y no podemos volver a enviarlo.
+notify-opening-refused =
+    Falta el archivo que prueba lo que escribió: el servidor de correo lo rechazó. Si el destinatario acepta, el
+    certificado probará igualmente el contenido.
+notify-passphrase =
+    { $recipient } necesita esta frase de acceso para aceptar. Comuníquela por teléfono, por carta o en persona, no por
+    correo electrónico:
+notify-name-dropped =
+    Su nombre visible parece otra dirección de correo, por lo que el destinatario solo ve su dirección. Puede cambiarlo
+    en su programa de correo.
+notify-verify-button = Verificar un certificado
+notify-verify = Cualquiera puede verificar el adjunto en esta página:
+report-delayed =
+    La invitación a su correo certificado a { $recipient } se ha retrasado: aún no ha llegado y un servidor de correo
+    sigue intentándolo. Si es urgente, contacte con el destinatario por otro medio.
+report-failed-late =
+    La invitación a su correo certificado a { $recipient } no se pudo entregar: un servidor de correo ha informado de
+    que no llegó. El correo ya había concluido y su certificado no lo refleja.
+report-branch-failed =
+    Su correo certificado a { $recipient } se reenvió a { $address }, donde no se pudo entregar la invitación. Si
+    { $recipient } lleva también a otras direcciones, puede haber llegado a ellas.
+report-auto-reply =
+    Ha llegado una respuesta a la invitación a su correo certificado a { $recipient }, por ejemplo un aviso de
+    ausencia. Va adjunta y nadie ha comprobado quién la escribió.
+report-unknown =
+    Un servidor de correo ha enviado un informe sobre la invitación a su correo certificado a { $recipient } que no
+    hemos podido interpretar. Puede que la invitación no haya llegado. El informe va adjunto y nadie ha comprobado
+    quién lo escribió.
+report-certificate-rejected =
+    { $recipient } intentó responder a su correo certificado y no pudo: un certificado del que depende fue revocado o
+    ya no es válido. Este correo caducará. Envíelo de nuevo.
+report-still-open = Su correo sigue abierto y se puede aceptar hasta el { $until }.
+report-never-arrived = La invitación no llegó.
+report-may-not-have-arrived = Puede que la invitación no llegara nunca.
+report-could-not-answer =
+    El destinatario intentó responder y no pudo: un certificado estaba revocado o ya no era válido.

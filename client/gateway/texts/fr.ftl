@@ -1,0 +1,350 @@
+### French. Machine-written: no native speaker has read it yet.
+
+## Names, dates and labels
+
+language-name = Français
+service-name = Courrier recommandé
+date = { $day } { $month } { $year } à { $time } ({ $zone })
+day = { $day } { $month } { $year }
+month-1 = janvier
+month-2 = février
+month-3 = mars
+month-4 = avril
+month-5 = mai
+month-6 = juin
+month-7 = juillet
+month-8 = août
+month-9 = septembre
+month-10 = octobre
+month-11 = novembre
+month-12 = décembre
+in-days = { $count ->
+    [one] dans { $count } jour
+   *[other] dans { $count } jours
+}
+in-hours = { $count ->
+    [one] dans { $count } heure
+   *[other] dans { $count } heures
+}
+in-minutes = { $count ->
+    [one] dans { $count } minute
+   *[other] dans { $count } minutes
+}
+label-from = De
+label-to = À
+label-copy = Copie à
+label-sent = Envoyé le
+label-until = À accepter avant le
+label-languages = Langue
+label-help = Aide
+label-privacy = Confidentialité
+label-legal = Mentions légales
+label-provider = Service de courrier recommandé de { $provider }
+label-verified = adresse vérifiée
+
+## The invitation, reminders and the code mail
+
+invitation-subject = Courrier recommandé de { $sender }
+invitation-page = Il s'ouvre sur cette page :
+invitation-looking =
+    Consulter la page ne confirme rien. Elle indique qui vous écrit et ce que signifie confirmer ; vous décidez
+    ensuite.
+invitation-decline = Si vous ne voulez pas de ce courrier, vous pouvez l'y refuser, ou ne rien faire.
+invitation-program =
+    Le service de recommandés de votre fournisseur de messagerie l'ouvre. Si vous utilisez vous-même le programme
+    fairpost, enregistrez la pièce jointe et commencez par :
+invitation-late = Le consulter ne confirme rien. Passé ce délai, il reste fermé.
+invitation-what =
+    { $sender } vous a envoyé un courrier recommandé électronique. Vous pourrez le lire après en avoir confirmé la
+    réception.
+invitation-button = Voir le recommandé
+invitation-safety = Nous ne demandons jamais le mot de passe de votre messagerie, ni aucun paiement.
+invitation-attachment =
+    La pièce jointe message.fairpost est le courrier lui-même, chiffré. Inutile de l'ouvrir. Conservez-la : elle permet
+    de vérifier plus tard que rien n'a été modifié.
+reminder-subject = Rappel : courrier recommandé de { $sender }
+reminder-title = Un recommandé vous attend
+reminder-what = Vous n'avez pas encore accepté ni refusé le recommandé de { $sender }.
+reminder-earlier = Pour y répondre, ouvrez notre message précédent « { $subject } ».
+code-mail-subject = Votre code pour le courrier de { $sender }
+code-mail-code = Votre code :
+code-mail-where = Saisissez-le sur la page qui l'a demandé :
+code-mail-validity = Il est valable 15 minutes et montre que le recommandé de { $sender } vous parvient, à vous seul.
+code-mail-warning =
+    Vous n'avez pas demandé de code ? Ne faites rien. Ne le donnez à personne : il permettrait d'accepter le courrier
+    en votre nom.
+
+## The recipient's pages
+
+look-title = Vous avez reçu un courrier recommandé
+look-meaning = Ce que signifie accepter
+look-you-read = Vous pouvez lire le courrier aussitôt, l'enregistrer ou le recevoir dans votre messagerie.
+look-sender-proves = { $sender } reçoit une preuve datée de votre acceptation. Vous ne pourrez pas revenir dessus.
+look-nothing-yet = Rien ne s'est encore passé : ouvrir cette page ne confirme rien, et vous pouvez aussi refuser.
+look-otherwise =
+    Si vous ne l'acceptez ni ne le refusez à temps, le courrier reste définitivement fermé, et { $sender } en est
+    informé.
+look-accepted = Vous avez accepté ce courrier
+look-read-again = Vous pouvez le relire. Comme il n'est montré qu'à vous, nous vous envoyons d'abord un nouveau code.
+look-late = Le délai pour accepter ce courrier est écoulé
+look-late-help =
+    Il pouvait être accepté jusqu'au { $until }. Vous l'avez accepté avant, sans obtenir de réponse ? Demandez un code,
+    et nous vérifierons.
+code-first = Montrez que c'est bien vous
+code-why = Nous envoyons un code à six chiffres à { $recipient }. Cela ne vaut pas encore acceptation.
+code-send = M'envoyer le code
+code-second = Saisissez le code
+code-label = Code reçu par e-mail (six chiffres)
+code-hint = Nous l'avons envoyé à { $recipient }. Il est valable jusqu'à { $time }.
+code-accept = Accepter et lire le courrier
+code-read = Lire le courrier
+code-ask = Vérifier
+code-decline = Refuser le courrier
+code-missed =
+    Pas de code ? Regardez dans les indésirables, ou demandez-en un nouveau. Seul le nouveau sera alors valable.
+code-again = Envoyer un nouveau code
+code-missing = Saisissez les six chiffres qui figurent dans notre message.
+code-wrong = Ce code est incorrect. Saisissez celui de notre dernier message. Essais restants : { $left }.
+code-old = Ce code n'est plus valable. Demandez-en un nouveau.
+code-closed =
+    Un code incorrect a été saisi dix fois. Pour protéger votre courrier, aucun code n'est accepté avant { $time }.
+    Revenez ensuite sur cette page et demandez un nouveau code. Ce n'était pas vous ? Quelqu'un d'autre connaît alors
+    le lien de cette page. Sans un code reçu dans votre messagerie, personne ne peut lire ni accepter le courrier.
+code-too-many =
+    Cinq codes ont été envoyés en une heure. Utilisez celui de notre dernier message, ou demandez-en un autre après
+    { $time }.
+code-bounced =
+    Le message contenant le code n'a pas pu être remis à { $recipient }. Vérifiez que votre boîte n'est pas pleine et
+    accepte nos messages, puis demandez un nouveau code.
+code-unsent = Le code n'a pas pu être envoyé. Rien n'est perdu : réessayez dans quelques minutes.
+decline-title = Refuser définitivement ce courrier ?
+decline-meaning = Vous ne pourrez jamais le lire, et { $sender } recevra une preuve de votre refus. C'est irréversible.
+decline-sure = Oui, refuser définitivement
+decline-back = Non, revenir
+end-expired-title = Ce courrier ne peut plus être ouvert
+end-expired =
+    Il pouvait être accepté jusqu'au { $until }, et personne ne l'a fait. Si vous en avez besoin, demandez à
+    { $sender } de le renvoyer.
+end-withdrawn-title = Ce courrier a été retiré
+end-withdrawn =
+    { $sender } l'a retiré avant qu'il soit accepté. Il ne peut plus être ouvert, et vous n'avez rien à faire.
+end-undeliverable-title = Ce courrier n'a pas pu être distribué
+end-undeliverable =
+    Un serveur de messagerie a signalé que l'invitation ne vous est pas parvenue. Le courrier a donc été retiré
+    automatiquement et ne peut plus être ouvert. Si vous en avez besoin, demandez à { $sender } de le renvoyer.
+end-refused-title = Vous avez refusé ce courrier
+end-refused =
+    Il ne peut plus être ouvert, et { $sender } a une preuve de votre refus. Si vous en avez finalement besoin,
+    demandez à { $sender } de le renvoyer.
+copy-link = Télécharger votre attestation (PDF)
+copy-help = Elle indique ce qu'il est advenu de ce courrier, et quand. Chacun peut la vérifier.
+copy-later-title = L'attestation n'est pas encore prête
+copy-later = Rien n'est perdu. Réessayez dans quelques minutes.
+
+## The second factor
+
+factor-title = Confirmez votre identité
+factor-continue = Continuer
+factor-closed = Dix essais ont échoué. Pour protéger votre courrier, le prochain sera possible à { $time }.
+factor-passphrase = Il vous faut aussi une phrase secrète, que { $sender } vous communique séparément.
+factor-passphrase-label = Phrase secrète
+factor-passphrase-wrong = Cette phrase secrète est incorrecte. Essais restants : { $left }.
+factor-sms = Il vous faut aussi un code que nous envoyons par SMS à votre numéro se terminant par { $digits }.
+factor-sms-label = Code reçu par SMS (six chiffres)
+factor-sms-again = Envoyer un nouveau SMS
+factor-sms-missing = Saisissez les six chiffres du SMS.
+factor-sms-wrong = Ce code est incorrect. Saisissez celui de notre dernier SMS. Essais restants : { $left }.
+factor-sms-too-many =
+    Cinq SMS ont été envoyés en une heure. Utilisez le dernier, ou demandez-en un autre après { $time }.
+factor-sms-unsent = Le SMS n'a pas pu être envoyé. Rien n'est perdu : réessayez dans quelques minutes.
+factor-sms-text = { $code } est votre code pour le recommandé de { $sender }. Ne le donnez à personne.
+factor-login = Vous devez aussi vous connecter avec { $service }.
+factor-login-button = Se connecter avec { $service }
+factor-login-done = Vous êtes connecté en tant que { $name }. Le courrier n'est pas encore accepté.
+factor-login-unavailable =
+    { $service } est injoignable pour le moment. Rien n'est perdu : réessayez dans quelques minutes.
+factor-login-invalid =
+    La connexion a été annulée, a expiré ou n'a pas pu être vérifiée. Rien n'a été signé. Veuillez vous reconnecter.
+factor-login-other-person =
+    Le compte utilisé n'est pas celui indiqué par { $sender }. Rien n'a été signé. Utilisez le compte du destinataire,
+    ou demandez à { $sender } de vérifier les informations.
+
+## The opened mail
+
+read-no-subject = (sans objet)
+read-text = Texte du courrier
+read-remote-pictures =
+    Les images d'internet ne sont pas chargées, car elles indiqueraient à l'expéditeur quand et où vous lisez.
+read-alone = Afficher le texte sur une page à part
+read-links = Les liens du texte mènent à :
+read-cut = Le texte est très long, et seul son début est affiché. Téléchargez le courrier complet pour tout lire.
+read-empty = Le courrier n'a pas de texte.
+read-unreadable =
+    Ce courrier ne peut pas être affiché ici. Téléchargez-le et ouvrez-le avec votre logiciel de messagerie.
+read-files = Pièces jointes
+read-file = Pièce jointe { $number }
+read-forwarded = Message transféré
+read-incomplete = Cette page ne montre pas tout le contenu du courrier.
+read-encrypted =
+    Une partie du contenu est chiffrée (S/MIME ou PGP). Ouvrez-la avec le logiciel de messagerie qui a votre clé.
+read-wrapper = Une partie du contenu est dans un format qui n'a pas pu être ouvert ici.
+read-styles = Une partie de la mise en forme n'est pas affichée, ce qui peut changer le sens du texte.
+read-pictures =
+    Certaines images ne peuvent pas être affichées dans le texte. Celles qui sont jointes figurent ci-dessous.
+read-embedded = Les formulaires, vidéos et autres contenus intégrés ne fonctionnent pas ici.
+read-text-pictures = Images du texte :
+read-sources = Autres versions du contenu :
+read-source = Version { $number }
+read-event = Rendez-vous
+read-event-cancelled = Rendez-vous annulé
+read-event-start = Début
+read-event-end = Fin
+read-event-place = Lieu
+read-event-organizer = Organisateur
+read-event-recurring = Ce rendez-vous se répète. Le fichier de calendrier contient toutes les dates.
+read-keep = Conserver le courrier
+read-whole = Télécharger le courrier complet
+read-whole-help = Sous forme de fichier (.eml) que les logiciels de messagerie ouvrent.
+read-deliver = Le recevoir dans ma messagerie
+read-deliver-help = Nous l'envoyons à { $recipient } comme un e-mail ordinaire, avec toutes les pièces jointes.
+read-delivered-title = Le courrier est en route
+read-delivered = Il sera dans la messagerie de { $recipient } dans un instant.
+read-undelivered-title = Le courrier n'a pas pu être envoyé
+read-undelivered = Il est toujours ici. Réessayez dans quelques minutes, ou téléchargez-le.
+read-leave = Fermer le courrier
+read-leave-help = Quelqu'un d'autre utilise cet ordinateur ? Fermez le courrier avant de partir.
+read-left-title = Le courrier est fermé
+read-left = Pour le relire, ouvrez le lien reçu par e-mail.
+read-to-mail = Retour au courrier
+
+## Error pages
+
+fault-no-mail-title = Ce lien ne mène à aucun courrier
+fault-no-mail =
+    Il manque peut-être une partie du lien : ouvrez-le de nouveau depuis le message reçu. Les courriers ne sont
+    conservés ici qu'un temps limité. Si le vôtre est ancien, demandez à son expéditeur de le renvoyer.
+fault-later-title = Cela n'a pas encore fonctionné. Veuillez réessayer
+fault-later =
+    Les serveurs qui enregistrent votre réponse sont injoignables pour le moment. Rien n'est perdu. Vous pouvez appuyer
+    de nouveau sur le bouton : votre réponse ne compte qu'une fois.
+fault-try-again = Réessayer
+fault-undecided-title = Ce n'est pas encore décidé
+fault-undecided =
+    Votre réponse est arrivée très tard, et les serveurs déterminent encore si elle compte. Réessayez dans quelques
+    minutes.
+fault-identify-title = Veuillez montrer à nouveau que c'est vous
+fault-identify =
+    Après un code, le courrier reste visible une heure. Demandez un nouveau code. Vous venez d'en saisir un ? Votre
+    navigateur ne garde alors pas les cookies : autorisez-les pour cette page.
+fault-elsewhere-title = Rien n'a été fait
+fault-elsewhere = La demande venait d'un autre site. Ouvrez le lien reçu par e-mail et continuez à partir de là.
+fault-certificate-rejected-title = Il est impossible de répondre à ce courrier
+fault-certificate-rejected =
+    Un certificat dont il dépend a été révoqué ou n'est plus valable : votre réponse n'a pas été enregistrée. Ce n'est
+    pas votre faute, et réessayer ne servira à rien. Demandez à { $sender } de renvoyer le courrier.
+fault-foreign-key-title = Ce courrier ne peut pas être ouvert ici
+fault-foreign-key =
+    Il est chiffré pour l'une de vos clés que ce service ne possède pas. Ouvrez la pièce jointe de l'invitation avec le
+    programme fairpost, ou demandez à { $sender } de renvoyer le courrier.
+fault-ours-title = Une erreur s'est produite chez nous
+fault-ours =
+    Ce n'est pas votre faute, et votre courrier n'est pas perdu. Réessayez dans quelques minutes. Si cela persiste,
+    prévenez l'exploitant de ce service.
+fault-fraud-title = Ce courrier ne contient pas ce qui a été signé
+fault-fraud =
+    { $sender } a signé un courrier et en a chiffré un autre : il ne peut donc pas être affiché. Ce n'est pas votre
+    faute, et cela peut être prouvé. Demandez des explications à { $sender }.
+fault-fraud-proof-title = Conservez la preuve
+fault-fraud-proof =
+    Enregistrez les deux fichiers. Ils permettent à chacun de vérifier ce qu'a fait { $sender }, même sans cette page,
+    avec le programme fairpost :
+fault-back = Retour au courrier
+fault-login-title = Cette connexion n'est plus valable
+fault-login =
+    Elle a expiré ou a déjà été utilisée. Rien n'a été signé. Ouvrez le lien reçu par e-mail et continuez à partir de
+    là.
+
+## Notifications to the sender
+
+outcome-sent = Envoyé
+outcome-posted = Preuve de dépôt
+outcome-accepted = Accepté
+outcome-refused = Refusé
+outcome-expired = Non réclamé
+outcome-withdrawn = Retiré
+outcome-undeliverable = Non distribuable
+outcome-delayed = Retardé
+outcome-reply = Réponse automatique
+outcome-problem = Problème de distribution
+notify-sent = Votre recommandé pour { $recipient } est scellé et en route.
+notify-sent-until =
+    Il peut être accepté jusqu'au { $until }. Vous serez informé de son acceptation, ou de l'absence d'acceptation.
+notify-accepted = { $recipient } a accepté votre recommandé : { $decided }.
+notify-refused = { $recipient } a refusé votre recommandé : { $decided }. Personne ne peut plus l'ouvrir.
+notify-expired =
+    { $recipient } n'a pas accepté votre recommandé à temps. Le délai a pris fin le { $until }. Personne ne peut plus
+    l'ouvrir ; vous pouvez le renvoyer.
+notify-withdrawn = Votre recommandé pour { $recipient } a été retiré : { $decided }. Personne ne peut plus l'ouvrir.
+notify-undeliverable =
+    Votre recommandé pour { $recipient } n'a pas pu être distribué et a été retiré. Personne ne peut plus l'ouvrir.
+notify-reason = Le serveur de messagerie a répondu : { $reason }
+notify-check-address = Vérifiez l'adresse et renvoyez le courrier.
+notify-certificate-accepted =
+    La pièce jointe certificate.pdf le prouve à quiconque. Conservez-la. Elle contient votre courrier : quiconque
+    possède le fichier peut le lire.
+notify-certificate-expired =
+    La pièce jointe certificate.pdf prouve à quiconque que le courrier n'a pas été accepté. Elle n'en prouve pas la
+    raison.
+notify-certificate = La pièce jointe certificate.pdf le prouve à quiconque.
+notify-certificate-without-mail =
+    La pièce jointe certificate.pdf le prouve à quiconque. Elle ne contient pas votre courrier, car le fichier serait
+    trop volumineux. Vous obtenez l'attestation complète auprès de { $domain } : demandez celle de l'échange
+    { $exchange }.
+notify-footer = Ce message a été écrit par une machine. Personne ne lit les réponses.
+notify-subject = { $outcome } : { $subject }
+notify-posting =
+    La pièce jointe posting.pdf prouve quand vous avez déposé votre courrier pour { $recipient }, même si personne n'y
+    répond. Conservez-la.
+notify-posting-later = La preuve de dépôt est retardée et suivra dans un autre message.
+notify-opening-inside =
+    Ce fichier contient votre courrier et prouve donc aussi ce que vous avez écrit. Quiconque possède le fichier peut
+    le lire.
+notify-opening-file =
+    La pièce jointe message.opening contient votre courrier. Avec une attestation, elle prouve ce que vous avez écrit.
+    Conservez-la.
+notify-opening-only-copy = Nous n'en gardons aucune copie et ne pouvons pas le renvoyer.
+notify-opening-refused =
+    Le fichier qui prouve ce que vous avez écrit manque ici : le serveur de messagerie l'a refusé. Si le destinataire
+    accepte, l'attestation prouvera tout de même le contenu.
+notify-passphrase =
+    { $recipient } a besoin de cette phrase secrète pour accepter. Transmettez-la par téléphone, par lettre ou en
+    personne, pas par e-mail :
+notify-name-dropped =
+    Votre nom affiché ressemble à une autre adresse e-mail : le destinataire ne voit donc que votre adresse. Vous
+    pouvez changer ce nom dans votre logiciel de messagerie.
+notify-verify-button = Vérifier une attestation
+notify-verify = Chacun peut vérifier la pièce jointe sur cette page :
+report-delayed =
+    L'invitation à votre recommandé pour { $recipient } est retardée : elle n'est pas encore arrivée, et un serveur de
+    messagerie continue d'essayer. Si c'est urgent, joignez le destinataire autrement.
+report-failed-late =
+    L'invitation à votre recommandé pour { $recipient } n'a pas pu être remise : un serveur de messagerie a signalé
+    qu'elle n'est pas arrivée. Le courrier était déjà clos, et son attestation ne le mentionne pas.
+report-branch-failed =
+    Votre recommandé pour { $recipient } a été transféré à { $address }, où l'invitation n'a pas pu être remise. Si
+    { $recipient } mène aussi à d'autres adresses, elle a pu y arriver.
+report-auto-reply =
+    L'invitation à votre recommandé pour { $recipient } a reçu une réponse, par exemple un message d'absence. Elle est
+    jointe, et personne n'a vérifié qui l'a écrite.
+report-unknown =
+    Un serveur de messagerie a envoyé, sur l'invitation à votre recommandé pour { $recipient }, un rapport que nous
+    n'avons pas pu interpréter. L'invitation n'est peut-être pas arrivée. Le rapport est joint, et personne n'a vérifié
+    qui l'a écrit.
+report-certificate-rejected =
+    { $recipient } a tenté de répondre à votre recommandé, sans succès : un certificat dont il dépend a été révoqué ou
+    n'est plus valable. Ce courrier va expirer. Veuillez le renvoyer.
+report-still-open = Votre courrier reste ouvert et peut être accepté jusqu'au { $until }.
+report-never-arrived = L'invitation n'est pas arrivée.
+report-may-not-have-arrived = L'invitation n'est peut-être jamais arrivée.
+report-could-not-answer =
+    Le destinataire a tenté de répondre, sans succès : un certificat était révoqué ou n'était plus valable.
