@@ -10,7 +10,7 @@
 //! | `proof.cbor` | Data | the [`Proof`] that the page sums up; in a certificate of posting, the [`PostingProof`] |
 //! | `posting.cbor` | Data | the [`PostingProof`] beside a [`Proof`], after the bytes [`SELF_DESCRIBED`] |
 //! | `message.fairpost` | Supplement | the sealed part of the mail |
-//! | `message.opening` | Supplement | the [opening](crate::opening) of the mail's commitment |
+//! | `message.opening` | Supplement | the [opening] of the mail's commitment |
 //!
 //! [`read()`] takes them out again, also where a viewer has saved the PDF again, or where it lies in a mail. It knows
 //! them by how they begin, whatever they are called by then.

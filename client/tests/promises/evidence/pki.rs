@@ -41,7 +41,7 @@ clock_precision_digits = 3
 [stamps]
 keyUsage = critical,digitalSignature,nonRepudiation
 extendedKeyUsage = critical,timeStamping
-crlDistributionPoints = URI:URL/crl
+authorityInfoAccess = OCSP;URI:URL/ocsp
 [ocsp]
 keyUsage = critical,digitalSignature,nonRepudiation
 authorityInfoAccess = OCSP;URI:URL/ocsp
