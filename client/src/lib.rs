@@ -11,11 +11,13 @@
 //! | sender | seals a mail, and sends it | [`seal::seal`], [`mail::pack()`] |
 //! | recipient | looks at it, and opens or refuses it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
 //! | sender | has it proved when it was posted | [`Client::post`], [`PostingProof`] |
+//! | sender | proves what she wrote, accepted or not | [`seal::seal_with_opening`], [`opening`] |
 //! | sender | withdraws it, or proves what became of it | [`Client::withdraw`], [`Client::proof`] |
 //! | everybody | takes a card, a certificate, a trust file out of a saved mail | [`saved`] |
 //! | either | asks where it stands | [`Client::status`] |
 //! | judge | verifies a proof, offline | [`verify`] |
 //! | everybody | reads a proof, as a PDF | [`certificate`] |
+//! | provider | seals that PDF; judges verify the seal | [`pades`] |
 //!
 //! `examples/first_mail.rs` goes through all of it on one page. [`ca`] is an authority for development.
 //!
@@ -33,6 +35,7 @@
 pub mod address;
 #[doc(hidden)]
 pub mod arguments;
+pub mod authentication;
 pub mod ca;
 pub mod card;
 pub mod certificate;
@@ -42,12 +45,15 @@ pub mod draft;
 pub mod identity;
 pub mod interrupt;
 pub mod mail;
+pub mod opening;
+pub mod pades;
 pub mod pem;
 pub mod saved;
 pub mod seal;
 pub mod sealed_mail;
 pub mod secret_file;
 pub mod spool;
+mod text;
 pub mod trust;
 pub mod x509;
 
