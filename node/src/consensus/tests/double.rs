@@ -628,3 +628,16 @@ impl Server {
         }
     }
 }
+
+/// Deletes a stopped node's ledger once it is closed: the last of the node's tasks may end a moment after it.
+pub(in crate::consensus) async fn lose_ledger(folder: &Path) {
+    drop(open(&folder.join("ledger"), Book::COLUMNS).await);
+    std::fs::remove_dir_all(folder.join("ledger")).unwrap();
+}
+
+/// The same for all that it has on disk.
+pub(in crate::consensus) async fn lose_all(folder: &Path) {
+    lose_ledger(folder).await;
+    drop(open(&folder.join("log"), LogStore::COLUMNS).await);
+    std::fs::remove_dir_all(folder).unwrap();
+}

@@ -137,7 +137,7 @@ async fn a_node_that_lost_its_ledger_behind_the_log_takes_no_part_until_it_is_ba
     let lost = servers.remove(leader);
     let (id, pages) = (lost.handle.id(), lost.book.pages());
     lost.stop(&hub).await;
-    std::fs::remove_dir_all(path(id).join("ledger")).unwrap();
+    super::double::lose_ledger(&path(id)).await;
     hub.faults.lock().cut.insert(id);
     for _ in 0..2 {
         let lost = start(id).await;
