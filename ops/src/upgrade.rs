@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_level_that_all_know_can_be_raised() {
-        let (old, new) = (Some((1, 1)), Some((3, 1)));
+        let (old, new) = (Some((1, 1)), Some((4, 1)));
         assert_eq!(report([new; 4]).next(&[]).unwrap(), Level::NEWEST);
         assert!(report([new; 4]).table().contains("All can go to level 4"));
         assert!(matches!(report([new, new, old, new]).next(&[]), Err(Error::Nothing { level: 1 })));
