@@ -294,7 +294,7 @@ notify-opening-inside =
     Your mail is inside that file, so it also proves what you wrote. Whoever has the file can read the mail.
 notify-opening-file =
     The attached message.opening contains your mail. Together with a certificate it proves what you wrote. Keep it.
-notify-opening-only-copy = We keep no copy of it, and can't send it again.
+notify-opening-only-copy = We keep no copy of that file, and can't send it again.
 notify-opening-refused =
     The file that proves what you wrote is missing here: the mail server refused it. If the recipient accepts, the
     certificate proves the content all the same.

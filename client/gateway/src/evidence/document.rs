@@ -1,6 +1,9 @@
 //! Writes and seals one certificate, within a memory budget.
 
 use std::io::Read as _;
+use std::num::NonZero;
+use std::sync::LazyLock;
+use std::thread::available_parallelism;
 
 use fairpost::authentication::Method;
 use fairpost::certificate::{self, Certificate, Event, EventKind};
@@ -15,6 +18,9 @@ use crate::model::{Delivery, Mail, Stage, Step, TimelineEntry};
 /// How many MiB all certificates that are being made may take together: many large mails can be accepted at once.
 const MAX_MIB: u32 = 256;
 static MEMORY: Semaphore = Semaphore::const_new(MAX_MIB as usize);
+/// One certificate is laid out on each core at most: more threads would only crowd out submissions and pages.
+static CORES: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, NonZero::get)));
 
 /// The exchange that a certificate is about.
 pub(super) struct Case<'c> {
@@ -111,7 +117,10 @@ pub(super) async fn write(
             Some(written) => written,
         })
     };
-    match (spawn_blocking(work).await??, &gateway.seal) {
+    let core = CORES.acquire().await?;
+    let written = spawn_blocking(work).await??;
+    drop(core);
+    match (written, &gateway.seal) {
         (Ok(pdf), Some(seal)) => seal.apply(pdf).await.map(Some),
         (Ok(pdf), None) => Ok(Some(pdf)),
         (Err(error), _) => give_up(&error),

@@ -31,4 +31,6 @@ cat master.cf >> /etc/postfix/master.cf
 cp fairpost-senders.regexp /etc/postfix
 postfix reload
 
+# A script that root runs must not stay where the gateway can change it.
+rm ../install.sh
 chown -R fairpost-gateway: ..

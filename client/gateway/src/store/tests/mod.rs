@@ -1,4 +1,5 @@
 mod encryption;
 mod erasure;
+mod evidence;
 mod promises;
 mod schema;

@@ -1,0 +1,74 @@
+//! The statements for evidence, options, logins, events and usage, on both databases.
+
+use fairpost::Span;
+
+use crate::Gateway;
+use crate::model::{Owner, Progress, Stage, Step, Task};
+use crate::store::listing::MailFilter;
+use crate::testing::{Provider, postgres, submit};
+
+#[tokio::test]
+async fn evidence_is_kept_alike_in_both_databases() {
+    let (provider, server) = (Provider::new(), postgres::Server::start());
+    for database in [String::new(), format!("database = '{}'", server.database("evidence").await)] {
+        let gateway = Gateway::open(provider.config(&format!("{database}\ncards.ask_providers = false")))
+            .await
+            .unwrap();
+        let text = "From: anna@example.org\r\nFairpost-Reference: r1\r\nSubject: Notice\r\n\r\nJune.\r\n";
+        let (mail, store) =
+            (submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap(), &gateway.store);
+        let (owner, now) = (Owner::Address(mail.sender.clone()), fairpost::now);
+        let reach = async |stage| {
+            store
+                .complete(&Task::Deliver { mail: mail.id.clone() }, &Progress::Reached { stage, at: None })
+                .await
+        };
+        let is_notified = async || {
+            store.take_tasks(now(), 9).await.unwrap().iter().any(|taken| taken.task.kind() == "notify")
+        };
+
+        reach(Stage::Sent).await.unwrap();
+        assert!(!is_notified().await, "the first notification waits for the posting");
+        for proof in [b"first", b"later"] {
+            store.add_posting(&mail, mail.created, proof).await.unwrap();
+        }
+        assert!(is_notified().await);
+        assert_eq!(store.posting(&mail.exchange).await.unwrap().unwrap(), b"first");
+
+        // Entries of the same millisecond are one, so this goes on until the oldest has been dropped.
+        store.record(&mail.exchange, Step::CodeSent, "oldest").await.unwrap();
+        while store.timeline(&mail.exchange).await.unwrap().iter().any(|entry| entry.detail == "oldest") {
+            store.record(&mail.exchange, Step::CodeSent, "").await.unwrap();
+        }
+        assert_eq!(store.timeline(&mail.exchange).await.unwrap().len(), 1 + 20);
+
+        let ends = now().plus(Span::from_seconds(900));
+        store.add_login("digest", "link", ends, b"login").await.unwrap();
+        assert!(
+            store.login("digest", now()).await.unwrap().is_some()
+                && store.login("digest", ends).await.unwrap().is_none()
+        );
+        assert!(store.remove_login("digest").await.unwrap() && !store.remove_login("digest").await.unwrap());
+
+        reach(Stage::Expired).await.unwrap();
+        let events = store.events_of(&owner, None, Some(mail.id.clone()), None, 9).await.unwrap();
+        assert_eq!(store.events_of(&owner, None, None, Some(events[0].cursor()), 9).await.unwrap().len(), 1);
+        let filter = MailFilter {
+            reference: Some("r1".to_owned()),
+            recipient: Some(mail.recipient.clone()),
+            ..MailFilter::default()
+        };
+        assert_eq!(store.mails_of(&owner, &filter, None, 9).await.unwrap().len(), 1);
+
+        let later = mail.expires.plus(Span::from_seconds(400 * 86_400));
+        store.archive(&store.mails_to_archive(later).await.unwrap()[0]).await.unwrap();
+        assert!(
+            store.mails_to_archive(later).await.unwrap().is_empty()
+                && store.mails_of(&owner, &filter, None, 9).await.unwrap().is_empty()
+        );
+        store.count_sms(&mail.sender).await.unwrap();
+        store.erase(&mail.sender).await.unwrap();
+        let usage = store.usage(Some(&Owner::Domain("example.org".to_owned())), None).await.unwrap();
+        assert_eq!((usage[0].sender.as_deref(), usage[0].mails, usage[0].sms), (None, 1, 1));
+    }
+}
