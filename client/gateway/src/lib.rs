@@ -27,8 +27,8 @@
 //!
 //! - What was answered with 250 is stored, synced, and reaches an end: a mail's stage and its next tasks change in one
 //!   transaction ([`store::Store::complete`]).
-//! - All that is stored of a mail is encrypted for the gateway's keys. Its original is kept only until the sender's first
-//!   notification, unless her domain has opted in.
+//! - All that is stored of a mail is encrypted for the gateway's keys. Its original is kept only until the sender's
+//!   first notification, unless her domain has opted in.
 
 pub mod api;
 pub mod authority;

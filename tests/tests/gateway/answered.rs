@@ -80,6 +80,10 @@ async fn each_recipients_answer_reaches_the_sender() {
         let finding = &report["finding"];
         assert_eq!([&finding["verdict"], &finding["to"]], [verdict, recipient], "{judged:?}");
     }
+    for recipient in [ben, carl] {
+        let copy = fairpost::certificate::read(&recipient.download("/certificate").await).unwrap().unwrap();
+        assert!(copy.posting.is_some() && copy.sealed.is_none() && copy.opening.is_none());
+    }
     site.gateway.done().await;
     let ends = site.mails.mailbox(SENDER).into_iter().filter(|mail| mail.contains("certificate.pdf")).count();
     assert_eq!(ends, 4);

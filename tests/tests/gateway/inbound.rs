@@ -103,6 +103,13 @@ async fn recipients_keep_proofs_of_fraud() {
     let bea = Browser::visit(&site, "bea@example.com").await;
     let page = bea.accept(&site, "bea@example.com").await;
     assert!(page.contains("does not hold what was signed") && page.contains("/mail/proof"), "{page}");
+    // Of another provider's mail, too, the recipient gets a certificate.
+    let copy = fairpost::certificate::read(&bea.download("/certificate").await).unwrap().unwrap();
+    let report = fairpost::verify::verify(
+        &fairpost::Proof::parse(&copy.proof).unwrap(),
+        &site.cluster.client(0).unwrap().known_trust(),
+    );
+    assert_eq!(report.unwrap().verdict, fairpost::Verdict::Released);
     let folder = tempfile::tempdir().unwrap();
     let [proof, mail, trust] = ["proof.cbor", "message.fairpost", "cluster.trust"]
         .map(|name| folder.path().join(name).display().to_string());

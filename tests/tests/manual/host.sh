@@ -26,7 +26,7 @@ compatibility_level = 3.6
 inet_interfaces = loopback-only
 maillog_file = /var/lib/mail.log
 END
-if grep -q postfix "$HOST"/steps/*.sh; then
+if grep -q -e postfix -e install.sh "$HOST"/steps/*.sh; then
     install -d /var/spool/postfix
     install -d -o postfix -m 0700 /var/lib/postfix
     postfix start

@@ -29,7 +29,8 @@ pub(super) struct Batch {
 
 /// Send one mail to several recipients
 ///
-/// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of his own, which names none of the others. If one would be refused, none is sent.
+/// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of his own, which names
+/// none of the others. If one would be refused, none is sent.
 #[utoipa::path(post, path = "/v1/batches", operation_id = "send_batch", tag = "Mails",
     params(("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours. After a 5xx, they send only the mails that are missing.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
     request_body = Object,

@@ -71,7 +71,8 @@ pub(super) struct NewMail {
     /// How many days the recipient has to accept; if nothing is said, your provider's default, else three.
     #[schema(example = 7)]
     pub(super) days: Option<u32>,
-    /// The language in which the recipient is asked to accept: `en`, `de`, `es`, `fr`, `it`, or one that your provider has added.
+    /// The language in which the recipient is asked to accept: `en`, `de`, `es`, `fr`, `it`, or one that your provider
+    /// has added.
     #[schema(example = "de")]
     pub(super) language: Option<String>,
     /// Where replies to the invitation and to the mail go.
@@ -83,7 +84,8 @@ pub(super) struct NewMail {
     /// A second factor.
     #[schema(value_type = NewFactor, required = false)]
     factor: Option<NewFactor>,
-    /// If the mail has a second factor and the recipient a card, which is given up: `card` or `factor`. Else the mail is refused.
+    /// If the mail has a second factor and the recipient a card, which is given up: `card` or `factor`. Else the mail
+    /// is refused.
     #[schema(value_type = Option<String>, example = "card")]
     waive: Option<Waiver>,
     /// Whether the sender gets notifications by mail. Without them she gets no opening, unless her domain's are kept.

@@ -16,7 +16,12 @@ use crate::model::{Event, Stage};
 #[openapi(
     info(
         title = "Fairpost",
-        description = "Certified mail for those who send from their own software: the recipient can read a mail if and only if you can prove that it was delivered.\n\nEach request has the header `Authorization: Bearer fp_…` with a key that your provider gives you. A POST with the header `Idempotency-Key` can be sent again without being done twice. Errors are `application/problem+json` (RFC 9457): decide by `code`, and read `detail`. Each answer has a header `Request-Id`, which your provider finds in its log."
+        description = "Certified mail for those who send from their own software: the recipient can read a mail if \
+                       and only if you can prove that it was delivered.\n\nEach request has the header \
+                       `Authorization: Bearer fp_…` with a key that your provider gives you. A POST with the header \
+                       `Idempotency-Key` can be sent again without being done twice. Errors are \
+                       `application/problem+json` (RFC 9457): decide by `code`, and read `detail`. Each answer has \
+                       a header `Request-Id`, which your provider finds in its log."
     ),
     paths(
         hand_in::hand_in,

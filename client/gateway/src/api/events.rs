@@ -34,7 +34,8 @@ struct Filter {
 
 /// List events
 ///
-/// What became of the mails that this key may see, whether or not a webhook was called. An event is kept as long as its mail's content.
+/// What became of the mails that this key may see, whether or not a webhook was called. An event is kept as long as its
+/// mail's content.
 #[utoipa::path(get, path = "/v1/events", operation_id = "list_events", tag = "Webhooks",
     params(
         ("type" = Option<String>, Query, description = "Only events of this type.", example = "mail.accepted"),

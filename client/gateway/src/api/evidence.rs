@@ -22,7 +22,8 @@ const CBOR: &str = "application/cbor";
 
 /// Fetch the certificate
 ///
-/// A PDF (PDF/A-3) that says what was proved, with the proofs and the sealed mail inside. Of an archived mail it is the one without content. `fairpost verify` judges it offline.
+/// A PDF (PDF/A-3) that says what was proved, with the proofs and the sealed mail inside. Of an archived mail it is the
+/// one without content. `fairpost verify` judges it offline.
 #[utoipa::path(get, path = "/v1/mails/{id}/certificate", operation_id = "get_certificate", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The certificate.", body = [u8], content_type = "application/pdf")))]
@@ -75,7 +76,8 @@ pub(super) async fn sealed(
 
 /// Fetch the proof of posting
 ///
-/// The cluster's proof of when the mail was posted, whatever becomes of it. It is there once `posted` is set, usually within a second.
+/// The cluster's proof of when the mail was posted, whatever becomes of it. It is there once `posted` is set, usually
+/// within a second.
 #[utoipa::path(get, path = "/v1/mails/{id}/posting", operation_id = "get_posting", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The proof of posting.", body = [u8], content_type = "application/cbor")))]
@@ -107,7 +109,8 @@ pub(super) async fn posting_certificate(
 
 /// Fetch the opening
 ///
-/// The mail with the salt of its commitment. With any proof of this mail it shows what was written. It is kept beyond the first notification only if your domain has opted in.
+/// The mail with the salt of its commitment. With any proof of this mail it shows what was written. It is kept beyond
+/// the first notification only if your domain has opted in.
 #[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The opening.", body = [u8], content_type = "application/octet-stream")))]
@@ -117,7 +120,8 @@ pub(super) async fn opening(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
-    let detail = "The opening is not kept. It goes to the sender with the first notification; your provider can keep your domain's.";
+    let detail = "The opening is not kept. It goes to the sender with the first notification; your provider can \
+                  keep your domain's.";
     let opening =
         stored(&api, &mail.opening_file()).await?.ok_or_else(|| Problem::new(Code::NotFound, detail))?;
     download(&mail, opening, "application/octet-stream", "opening")

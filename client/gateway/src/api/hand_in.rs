@@ -33,7 +33,9 @@ struct Wishes {
 ///
 /// The gateway seals it, sends it, and tells what becomes of it. Once this is answered, the mail can't be lost.
 ///
-/// Send JSON, or a whole mail as `message/rfc822` with its recipient in `to`. A whole mail takes its options from header fields such as `Fairpost-Passphrase`. A mail that was handed in before (same sender, recipient, Message-ID and content) is not sent again: the answer is about the first one.
+/// Send JSON, or a whole mail as `message/rfc822` with its recipient in `to`. A whole mail takes its options from
+/// header fields such as `Fairpost-Passphrase`. A mail that was handed in before (same sender, recipient, Message-ID
+/// and content) is not sent again: the answer is about the first one.
 #[utoipa::path(post, path = "/v1/mails", operation_id = "send_mail", tag = "Mails",
     params(
         ("to" = Option<String>, Query, description = "Who receives; for `message/rfc822`, whose own header does not count.", example = "ben@example.net"),

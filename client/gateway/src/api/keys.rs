@@ -40,7 +40,8 @@ pub async fn add(
     };
     ensure!(
         config.customers.iter().any(|customer| customer.eq_ignore_ascii_case(own_domain)),
-        "{own_domain} is none of the domains whose people send through this gateway; they stand in the configuration as \
+        "{own_domain} is none of the domains whose people send through this gateway; they stand in the \
+         configuration as \
          `customers`"
     );
     let name = name.trim().to_owned();

@@ -13,7 +13,8 @@ use crate::model::Factor;
 #[derive(Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewFactor {
-    /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens don't count.
+    /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens don't
+    /// count.
     #[schema(example = "blue harbour 1027")]
     passphrase: Option<String>,
     /// The recipient's mobile number, with its country code, for a code by SMS.

@@ -205,7 +205,8 @@ impl Problem {
         tracing::error!(error = format!("{error:#}"), "a request to the HTTP API failed");
         Self::new(
             Code::InternalError,
-            "This is not your program's fault. Try again later, with the same Idempotency-Key; if it lasts, tell your provider the header Request-Id.",
+            "This is not your program's fault. Try again later, with the same Idempotency-Key; if it lasts, tell \
+             your provider the header Request-Id.",
         )
     }
 }

@@ -26,7 +26,8 @@ struct Filter {
 
 /// Ask for usage
 ///
-/// Mails and SMS of the senders that this key is for, also those that were sent with a mail program. The counts outlast the mails.
+/// Mails and SMS of the senders that this key is for, also those that were sent with a mail program. The counts outlast
+/// the mails.
 #[utoipa::path(get, path = "/v1/usage", operation_id = "get_usage", tag = "Mails",
     params(("month" = Option<String>, Query, description = "Only this month, in UTC.", example = "2026-03")),
     responses((status = 200, description = "The counts.", body = UsageList)))]

@@ -182,7 +182,8 @@ pub(super) struct WebhookTest {
 
 /// Test an endpoint
 ///
-/// Sends it one signed event of the type `webhook.test`, with an empty `data`, and waits for its answer. There is no retry, and a failure does not count against it.
+/// Sends it one signed event of the type `webhook.test`, with an empty `data`, and waits for its answer. There is no
+/// retry, and a failure does not count against it.
 #[utoipa::path(post, path = "/v1/webhooks/{id}/test", operation_id = "test_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
     responses((status = 200, description = "What the endpoint answered.", body = WebhookTest)))]
@@ -197,7 +198,8 @@ pub(super) async fn test(
 
 /// Roll an endpoint's secret
 ///
-/// For 24 hours events have two signatures, by the new secret and by the one before. Roll twice to end a leaked one at once.
+/// For 24 hours events have two signatures, by the new secret and by the one before. Roll twice to end a leaked one at
+/// once.
 #[utoipa::path(post, path = "/v1/webhooks/{id}/roll-secret", operation_id = "roll_webhook_secret", tag = "Webhooks",
     params(
         ("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a"),

@@ -138,7 +138,8 @@ async fn plan(gateway: &Gateway, examined: &mut Examined) -> Result<Plan, Refusa
         (Some(_), Some(Waiver::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
-                "{recipient} has a key of his own, with which he would accept without the second factor. Set this to `card` \
+                "{recipient} has a key of his own, with which he would accept without the second factor. Set this \
+                 to `card` \
                  to require the factor on our pages, or to `factor` to seal the mail to his key"
             )));
         }
@@ -171,8 +172,8 @@ enum Signer {
 
 /// Also returns the recipient's identity, encrypted, if it was made for this mail.
 ///
-/// An address of the provider's that has no identity yet may be a typo, so it gets one for this mail alone. That becomes
-/// the customer's when she answers the mail.
+/// An address of the provider's that has no identity yet may be a typo, so it gets one for this mail alone. That
+/// becomes the customer's when she answers the mail.
 async fn signer(
     gateway: &Gateway,
     recipient: &Address,

@@ -192,7 +192,8 @@ impl Requested {
         };
         if self.metadata.len() > MAX_METADATA_KEYS || !self.metadata.iter().all(fits) {
             return Err(METADATA.refuse(format!(
-                "it has at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with values of at most \
+                "it has at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with values \
+                 of at most \
                  {MAX_METADATA_VALUE_CHARS}"
             )));
         }
@@ -250,7 +251,8 @@ fn check_factor(
         Factor::Sms { number } => {
             expect(config.sms.is_some(), "this provider sends no SMS")?;
             let number = phone_number(&number);
-            let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 45 67";
+            let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 \
+                           45 67";
             Ok(Factor::Sms { number: number.ok_or_else(|| name.refuse(problem))? })
         }
         Factor::Oidc { provider, mut claims } => {

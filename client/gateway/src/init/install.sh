@@ -29,7 +29,11 @@ while read -r name _ value; do
 done < /etc/postfix/before-fairpost.cf
 cat master.cf >> /etc/postfix/master.cf
 cp fairpost-senders.regexp /etc/postfix
-postfix reload
+if postfix status 2> /dev/null; then
+    postfix reload
+else
+    echo "install.sh: Postfix is not running: start it" >&2
+fi
 
 # A script that root runs must not stay where the gateway can change it.
 rm ../install.sh

@@ -102,7 +102,8 @@ pub fn run(setup: &Setup) -> anyhow::Result<String> {
     let new_ca = match setup.ca {
         Some(_) => String::new(),
         None => format!(
-            "Send {}/ca/ca.crt to the cluster's operators. No mail can be certified until they have added it, and you have \
+            "Send {}/ca/ca.crt to the cluster's operators. No mail can be certified until they have added it, and \
+             you have \
              replaced cluster.trust with their new one.\n\n",
             directory.display()
         ),

@@ -52,7 +52,8 @@ pub(super) fn text(brand: &Brand, texts: &Texts, blocks: &[Block]) -> String {
 pub(super) fn html(brand: &Brand, texts: &Texts, title: &str, blocks: &[Block]) -> String {
     let heading = brand.heading();
     let card = format!(
-        "max-width:560px;margin:0 auto;padding:24px;background:#ffffff;color:#1c2128;border-radius:8px;border-top:6px solid {}",
+        "max-width:560px;margin:0 \
+         auto;padding:24px;background:#ffffff;color:#1c2128;border-radius:8px;border-top:6px solid {}",
         brand.css_color()
     );
     let page = html! {

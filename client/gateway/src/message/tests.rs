@@ -34,7 +34,8 @@ fn invitation(gateway: &Gateway, sender: &str, options: &MailOptions) -> Message
 async fn invitations_show_customer_provider_and_address() {
     let provider = Provider::new();
     std::fs::write(provider.folder.path().join("logo.png"), PNG).unwrap();
-    let settings = "[provider]\nname = 'Example Post'\nhelp = 'help@example.org'\nprivacy_url = 'https://example.org/privacy'\n\
+    let settings = "[provider]\nname = 'Example Post'\nhelp = 'help@example.org'\nprivacy_url = \
+                    'https://example.org/privacy'\n\
                     [domains.'example.com']\nname = 'Bank & <Co>'\nlogo = 'logo.png'\ncolor = '#ffcc00'\ntime_zone = 'Europe/Rome'";
     let gateway = Gateway::open(provider.config(settings)).await.unwrap();
     let options = MailOptions {

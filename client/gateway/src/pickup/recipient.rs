@@ -4,7 +4,8 @@
 //!
 //! Under CMP1 the recipient gets an identity for this one mail, certified for his address by the pick-up authority. Under CMP2 he is a
 //! customer, and has one, or got one when the mail was sealed. After the deadline nothing is signed any more, and the cluster is only asked.
-//! A mail with a second factor has had its key since it was sealed, and gets the certificate for it once the factor has passed.
+//! A mail with a second factor has had its key since it was sealed, and gets the certificate for it once the factor has
+//! passed.
 //!
 //! # Guarantees
 //!

@@ -68,7 +68,8 @@ impl Store {
         replaced: Option<&[u8]>,
         identity: &[u8],
     ) -> sqlx::Result<Option<Vec<u8>>> {
-        let query = "UPDATE deliveries SET identity = CASE WHEN identity IS NULL OR identity = $3 THEN $2 ELSE identity END \
+        let query = "UPDATE deliveries SET identity = CASE WHEN identity IS NULL OR identity = $3 THEN $2 ELSE \
+                     identity END \
                      WHERE link = $1 RETURNING identity";
         let query = sqlx::query(query).bind(link.to_owned()).bind(identity.to_owned());
         let query = query.bind(replaced.unwrap_or_default().to_owned());

@@ -78,7 +78,8 @@ pub(super) async fn record(
     step: Step,
     detail: &str,
 ) -> Result<()> {
-    let insert = "INSERT INTO timeline (exchange, step, happened, detail) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
+    let insert = "INSERT INTO timeline (exchange, step, happened, detail) VALUES ($1, $2, $3, $4) ON CONFLICT DO \
+                  NOTHING";
     let insert =
         sqlx::query(insert).bind(exchange).bind(step.name()).bind(millis(fairpost::now())).bind(detail);
     insert.execute(connection).await.map(drop)

@@ -59,7 +59,8 @@ impl Store {
         let (created, id) = after.map_or(end.clone(), |after| after.min(end));
         let (clause, values) = equalities(conditions, 5);
         let query = format!(
-            "SELECT * FROM mails WHERE (created, id) < ($1, $2) AND created >= $3{clause} ORDER BY created DESC, id DESC LIMIT $4"
+            "SELECT * FROM mails WHERE (created, id) < ($1, $2) AND created >= $3{clause} ORDER BY created DESC, id \
+             DESC LIMIT $4"
         );
         let query = sqlx::query(&query).bind(created).bind(id).bind(filter.created_from.map_or(0, millis));
         self.fetch_mails(
@@ -84,7 +85,8 @@ impl Store {
         let ((created, id), (clause, values)) =
             (after.unwrap_or((i64::MAX, String::new())), equalities(conditions, 4));
         let query = format!(
-            "SELECT mail, stage, created FROM api_events WHERE created <= $1 AND (created < $1 OR mail || '_' || stage < $2)\
+            "SELECT mail, stage, created FROM api_events WHERE created <= $1 AND (created < $1 OR mail || '_' || \
+             stage < $2)\
              {clause} ORDER BY created DESC, mail || '_' || stage DESC LIMIT $3"
         );
         let query = sqlx::query(&query).bind(created).bind(id).bind(i64::from(limit));

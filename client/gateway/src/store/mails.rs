@@ -199,8 +199,8 @@ pub(super) fn reference_hash(reference: &str) -> String {
     hex::encode(Sha256::digest(reference))
 }
 
-/// Brings a mail to a later stage, and records that as an event. Returns the mail without subject and options; none if it
-/// is there already, or at its end.
+/// Brings a mail to a later stage, and records that as an event. Returns the mail without subject and options; none if
+/// it is there already, or at its end.
 pub(super) async fn advance(
     connection: &mut AnyConnection,
     id: &str,

@@ -1,4 +1,5 @@
-//! Removes mails some time after their deadline, or all of them but their evidence. An open mail stays, whatever its age.
+//! Removes mails some time after their deadline, or all of them but their evidence. An open mail stays, whatever its
+//! age.
 
 use fairpost::{Span, Timestamp};
 
@@ -63,7 +64,8 @@ impl Store {
         self.fetch_mails(sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH)).await
     }
 
-    /// Removes all of a mail but its evidence: addresses, times, proofs, time line, and the certificate without content.
+    /// Removes all of a mail but its evidence: addresses, times, proofs, time line, and the certificate without
+    /// content.
     pub(crate) async fn archive(&self, mail: &Mail) -> anyhow::Result<()> {
         for file in mail.content_files() {
             self.files.remove(&file).await?;

@@ -25,7 +25,8 @@ impl Sent {
             (serve_relay(willing).await, serve_relay(willing).await);
         let other = if has_unsigned_port { format!("inbound_address = '{other}'") } else { String::new() };
         let config = format!(
-            "cards.ask_providers = false\nevidence.posting = false\n[relay]\naddress = '{address}'\nconnections = 1\n{other}\n\
+            "cards.ask_providers = false\nevidence.posting = false\n[relay]\naddress = '{address}'\nconnections = \
+             1\n{other}\n\
              [submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000"
         );
         let gateway = Gateway::open(provider.config(&config)).await.unwrap();
