@@ -15,7 +15,7 @@ const SUBJECT: &str = "Notice of termination";
 const SECRET: &str = "The lease ends in June.";
 
 /// What is told of the judgment: it is longer.
-const TOLD: [&str; 6] = ["Verdict", "Posted", "Recorded", "From", "To", "Seal"];
+const TOLD: [&str; 6] = ["Verdict", "Posted", "Recorded", "From", "To", "Seal "];
 
 /// Plays it, with the cluster's files in `folder`. An error says what did not go as it should.
 pub(super) async fn play(folder: &Path, desk: &Desk, tell: &impl Fn(&str)) -> anyhow::Result<()> {

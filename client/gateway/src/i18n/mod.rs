@@ -141,10 +141,11 @@ impl Texts {
         let (bundle, mut errors) = (&self.language.bundle, Vec::new());
         let pattern = bundle.get_message(id).and_then(|message| message.value());
         let text = pattern.map(|pattern| bundle.format_pattern(pattern, Some(variables), &mut errors));
-        if text.is_none() || !errors.is_empty() {
+        let is_complete = text.is_some() && errors.is_empty();
+        #[cfg(test)]
+        assert!(is_complete, "the text {id} is missing or incomplete: {errors:?}");
+        if !is_complete {
             tracing::error!(id, language = self.code(), ?errors, "a text is missing or incomplete");
-            #[cfg(test)]
-            panic!("the text {id} is missing or incomplete: {errors:?}");
         }
         text.map_or_else(|| id.to_owned(), |text| text.replace('\n', " "))
     }

@@ -153,9 +153,9 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         Task::Post { .. } => post::post(gateway, mail).await,
         Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
         Task::NotifyPosted { .. } => notify::posted(gateway, mail).await,
-        Task::Follow { .. } => poll::poll(gateway, mail).await,
-        Task::Withdraw { .. } => withdraw::withdraw(gateway, mail).await,
-        Task::Notify { stage, .. } => notify::stage(gateway, mail, *stage).await,
+        Task::Follow { .. } => Box::pin(poll::poll(gateway, mail)).await,
+        Task::Withdraw { .. } => Box::pin(withdraw::withdraw(gateway, mail)).await,
+        Task::Notify { stage, .. } => Box::pin(notify::stage(gateway, mail, *stage)).await,
         Task::Report { report, .. } => notify::report(gateway, mail, report).await,
         Task::Call { stage, .. } => gateway.webhooks.tell(&mail, *stage, fairpost::now()).await,
     }

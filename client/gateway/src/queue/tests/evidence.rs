@@ -149,7 +149,7 @@ async fn without_quorum_the_posting_follows_later() {
 #[tokio::test(flavor = "multi_thread")]
 async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     let (mut post, tsa) = (Post::new([Honest; 4], 86_400, usize::MAX).await, TimestampServer::start().await);
-    let tables = write_seal(post.gateway.config.keys.parent().unwrap(), &tsa.url());
+    let tables = write_seal(post.gateway.config.keys.parent().unwrap(), tsa.url());
     let mail = post.submit(&tables, "").await;
     tsa.set_down(true);
     post.run_due().await;
