@@ -60,6 +60,13 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
     let copied = copy_files(&snapshot, &from, &to, Some(&database)).await?;
     copy_trust_files(&config.data, directory)?;
     snapshot.close_snapshot().await?;
+    // The log is empty. SQLite leaves it and its index behind if two connections close at the same moment.
+    for suffix in ["wal", "shm"] {
+        match fs::remove_file(directory.join(format!("{DATABASE}.partial-{suffix}"))) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
+            _ => {}
+        }
+    }
     fs::rename(partial, directory.join(DATABASE))?;
     File::open(directory)?.sync_all()?;
     Ok(copied)

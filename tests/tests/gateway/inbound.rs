@@ -104,7 +104,7 @@ async fn recipients_keep_proofs_of_fraud() {
     let page = bea.accept(&site, "bea@example.com").await;
     assert!(page.contains("does not hold what was signed") && page.contains("/mail/proof"), "{page}");
     // Of another provider's mail, too, the recipient gets a certificate.
-    let copy = fairpost::certificate::read(&bea.download("/certificate").await).unwrap().unwrap();
+    let copy = fairpost::certificate::read(&bea.download("/certificate").await[..]).unwrap().unwrap();
     let report = fairpost::verify::verify(
         &fairpost::Proof::parse(&copy.proof).unwrap(),
         &site.cluster.client(0).unwrap().known_trust(),
