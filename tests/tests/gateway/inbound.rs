@@ -103,13 +103,6 @@ async fn recipients_keep_proofs_of_fraud() {
     let bea = Browser::visit(&site, "bea@example.com").await;
     let page = bea.accept(&site, "bea@example.com").await;
     assert!(page.contains("does not hold what was signed") && page.contains("/mail/proof"), "{page}");
-    // Of another provider's mail, too, the recipient gets a certificate.
-    let copy = fairpost::certificate::read(&bea.download("/certificate").await[..]).unwrap().unwrap();
-    let report = fairpost::verify::verify(
-        &fairpost::Proof::parse(&copy.proof).unwrap(),
-        &site.cluster.client(0).unwrap().known_trust(),
-    );
-    assert_eq!(report.unwrap().verdict, fairpost::Verdict::Released);
     let folder = tempfile::tempdir().unwrap();
     let [proof, mail, trust] = ["proof.cbor", "message.fairpost", "cluster.trust"]
         .map(|name| folder.path().join(name).display().to_string());
@@ -119,4 +112,21 @@ async fn recipients_keep_proofs_of_fraud() {
     let judged =
         run("fairpost", ["verify", "--cluster", &trust, "--mail", &mail, &proof], b"").await.unwrap();
     assert_eq!(judged.code, Some(6), "{judged:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recipients_get_certificates_of_other_providers_mails() {
+    let site = Site::start().await;
+    let eve = certified(&site.cluster.ca(), "eve@example.net", 30, fairpost::now()).unwrap();
+    let (to, mut part) = (Address::parse("bea@example.com").unwrap(), Vec::new());
+    let options = Options { protocol: Protocol::Cmp1, ..Options::default() };
+    let sealed =
+        seal_to_address(&eve, &to, &site.cluster.trust, options, Cursor::new(NOTE), &mut part).unwrap();
+    site.mails.hand_in("eve@example.net", &[to.as_str()], &pack(&sealed.terms, &part)).await.unwrap();
+
+    let bea = Browser::visit(&site, to.as_str()).await;
+    assert!(bea.accept(&site, to.as_str()).await.contains("/certificate"));
+    let copy = fairpost::certificate::read(&bea.download("/certificate").await[..]).unwrap().unwrap();
+    let report = fairpost::verify::verify(&fairpost::Proof::parse(&copy.proof).unwrap(), &site.cluster.trust);
+    assert!(report.unwrap().verdict == fairpost::Verdict::Released && copy.sealed == Some(part));
 }
