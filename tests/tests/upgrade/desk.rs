@@ -119,7 +119,7 @@ impl Desk {
         let line =
             format!("verify -o json --cluster {} --mail @{name}.eml @{name}.proof", self.trust.display());
         let said: serde_json::Value = serde_json::from_slice(&self.ok(release, &line).await).unwrap();
-        said["epoch"].as_u64().unwrap()
+        said["finding"]["epoch"].as_u64().unwrap()
     }
 
     /// A whole exchange; gives the mail's name.
