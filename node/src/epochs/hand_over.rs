@@ -34,7 +34,7 @@ use crate::consensus::{self, sequencer};
 use crate::history;
 use crate::host::halt::halted;
 use crate::ledger::Stage;
-use crate::members::MemberClients;
+use crate::members::{MemberClients, error};
 use crate::store::{self, Ledger};
 use crate::witness::{self, copies};
 
@@ -177,9 +177,8 @@ impl HandOver {
         let will_freeze = witness.may_sign() && ledger.tenure().ends().is_some_and(|end| end.is_agreed);
         // Such a server does not know all that it has signed.
         if witness.is_set_back() || witness.has_lost_store() || !will_freeze && !*self.is_frozen.borrow() {
-            return Err(Status::failed_precondition(
-                "this server can't tell what it has signed in that epoch",
-            ));
+            let message = "this server can't tell what it has signed in that epoch";
+            return Err(error::precondition("other_epoch", message.into(), &[]));
         }
         match timeout(2 * DRAIN, self.is_frozen.subscribe().wait_for(|is_frozen| *is_frozen)).await {
             Ok(Ok(_)) => Ok(&self.closer),
