@@ -37,6 +37,8 @@ make_packages() {
     # One at a time: cargo-deb clears away what was made before.
     tools/deb debug "$old"
     cp target/debian/fairpost_"$old"_*.deb "$work/old.deb"
+    # Not with CARGO_TARGET_DIR set, though.
+    rm target/debian/fairpost_*.deb
     tools/deb debug
     cp target/debian/fairpost_*.deb "$work/new.deb"
 }
