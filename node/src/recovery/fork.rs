@@ -262,8 +262,9 @@ pub trait Orders: Clone + Send + Sync + 'static {
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>>;
 }
 
-/// Hands in again what the branches that this node left had evidence for, and what it inherits, until each exchange has a verdict: if the evidence is refused, that it has
-/// expired. And what opened later rounds in them, until the ledger has these rounds; and what operators had ordered there.
+/// Resubmits the evidence of the branches that this node left, and the evidence it inherits, until each exchange has a
+/// verdict; if the evidence is refused, it submits the expiry. It also resubmits the operators' orders of those
+/// branches, and what opened later rounds in them until the ledger has these rounds.
 pub async fn hand_in(
     view: Arc<View>,
     ledger: Ledger,

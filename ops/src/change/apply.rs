@@ -508,8 +508,8 @@ async fn end(
     } else if said.refuse.len() >= needed {
         // Below level 4 it signs no other start, so they have to be enough without it.
         let shares = NewShares::parse(&request.new_shares)?;
-        let anew = propose(plan, servers, &shares, key).await?;
-        said = ask(plan.trust.view(), &said.refuse, anew).await;
+        let proposed = propose(plan, servers, &shares, key).await?;
+        said = ask(plan.trust.view(), &said.refuse, proposed).await;
         if let Some(begun) = words::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }

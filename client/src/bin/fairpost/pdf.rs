@@ -105,7 +105,7 @@ impl Pdf {
         let pdf = match mail.map(|mail| certificate.write_with_mail(mail.part()?)) {
             Some(Err(certificate::Error::TooLong)) => {
                 say!(
-                    "The sealed mail is too long to be in the certificate: hand it on beside that, for \
+                    "The sealed mail is too long to be in the certificate: forward it separately, for \
                      `fairpost verify --mail`."
                 );
                 certificate.write()?

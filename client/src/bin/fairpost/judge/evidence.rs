@@ -99,7 +99,7 @@ pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     } else if Kind::of(bytes) == Some(Kind::Opening) {
         "this is the opening of a mail: give it with --opening, beside a proof or a certificate"
     } else if bytes.starts_with(b"\xFF\xFE") {
-        "this was a proof, perhaps, and was damaged when it was redirected as a text. Write it anew, with --output"
+        "this was a proof, perhaps, and was damaged when it was redirected as a text. Write it again, with --output"
     } else if Reader::new(bytes).map().is_err() {
         // All of a proof is in one map, and no text begins like that.
         "this is no proof. The sealed mail goes after --mail, the trust file after --cluster"
