@@ -23,7 +23,9 @@ setup:
 build: setup
 	$(CARGO) build --locked --workspace --bins
 
-demo: build
+# Without the gateway. With --workspace, the libraries get the same features as in `make build`.
+demo: setup
+	$(CARGO) build --locked --workspace --bin fairpost --bin fairpostd --bin fairpostctl
 	$(TARGET)/debug/fairpost demo
 
 gateway: build
