@@ -86,10 +86,12 @@ pub struct Config {
     /// Where the member's retired servers listened: clients with old trust files are served there as well.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_listen: Vec<SocketAddr>,
-    /// Where it serves metrics over plain HTTP; none: nowhere. A loopback address: nothing without TLS leaves the
-    /// machine.
+    /// Where it serves metrics, probes and the status page over plain HTTP; none: nowhere.
     #[serde(default)]
     pub metrics_listen: Option<SocketAddr>,
+    /// Allows a `metrics_listen` other than loopback. Written only if set, because older versions refuse the key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub metrics_remote: bool,
     /// The folder for its databases.
     #[serde(default = "default_data")]
     pub data: PathBuf,
@@ -388,16 +390,20 @@ impl Config {
     }
 
     fn check(&self) -> Result<(), String> {
-        for (key, address, why) in [
-            ("metrics_listen", self.metrics_listen, "metrics have no TLS"),
-            ("telemetry.otlp", self.telemetry.otlp, "spans are sent without TLS"),
-        ] {
-            if let Some(address) = address.filter(|address| !address.ip().is_loopback()) {
-                let port = address.port();
-                return Err(format!(
-                    "{key} is {address}; {why}, so expected a loopback address such as 127.0.0.1:{port}"
-                ));
-            }
+        let is_remote = |address: &SocketAddr| !address.ip().is_loopback();
+        if let Some(address) = self.metrics_listen.filter(is_remote).filter(|_| !self.metrics_remote) {
+            return Err(format!(
+                "metrics_listen is {address}, but metrics have no TLS and no authentication; use a loopback \
+                 address such as 127.0.0.1:{}, or set metrics_remote = true on a trusted network",
+                address.port()
+            ));
+        }
+        if let Some(address) = self.telemetry.otlp.filter(is_remote) {
+            return Err(format!(
+                "telemetry.otlp is {address}, but spans are sent without TLS; use a loopback address such as \
+                 127.0.0.1:{}",
+                address.port()
+            ));
         }
         if self.telemetry.trace_one_in == 0 {
             return Err("telemetry.trace_one_in is 0; expected 1 or more".into());
@@ -513,6 +519,14 @@ mod tests {
         std::fs::write(&path, text.replace(":passphrase", ":../key")).unwrap();
         let error = Config::load_from_outside(&path).unwrap_err().to_string();
         assert!(error.contains("expected the name of one credential"), "{error}");
+    }
+
+    #[test]
+    fn metrics_remote_allows_any_address() {
+        let node = "name = 'n1'\nlisten = '127.0.0.1:1'\n";
+        let remote = load(&format!("{node}metrics_listen = '[::]:2'\nmetrics_remote = true")).unwrap();
+        assert!(remote.to_toml().unwrap().contains("metrics_remote = true"));
+        assert!(!load(node).unwrap().to_toml().unwrap().contains("metrics_remote"));
     }
 
     #[test]

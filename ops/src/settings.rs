@@ -202,6 +202,11 @@ impl Settings {
         for (key, _) in unset.into_iter().filter(|(_, unset)| *unset) {
             values.push(Setting { key: key.to_owned(), value: UNSET.to_owned(), source: Source::Default });
         }
+        if !config.metrics_remote {
+            let key = "metrics_remote".to_owned();
+            let source = source(std::slice::from_ref(&key), &file, variables);
+            values.push(Setting { key, value: false.to_string(), source });
+        }
         values.sort_by(|a, b| (a.key.contains('.'), &a.key).cmp(&(b.key.contains('.'), &b.key)));
         Ok(Self { version: VERSION, config: path.to_owned(), values })
     }

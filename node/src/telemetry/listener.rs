@@ -41,6 +41,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn serve(listener: TcpListener, router: Router) {
     let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let is_remote = listener.local_addr().is_ok_and(|address| !address.ip().is_loopback());
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         let stream = match listener.accept().await {
@@ -53,7 +54,7 @@ pub(super) async fn serve(listener: TcpListener, router: Router) {
         };
         let router = router.clone();
         tokio::spawn(async move {
-            if timeout(WHOLE, connection(stream, router)).await.is_err() {
+            if timeout(WHOLE, connection(stream, router, is_remote)).await.is_err() {
                 debug!("a connection for metrics or the status page was cut: it took too long");
             }
             drop(place);
@@ -61,10 +62,10 @@ pub(super) async fn serve(listener: TcpListener, router: Router) {
     }
 }
 
-async fn connection(stream: TcpStream, router: Router) {
+async fn connection(stream: TcpStream, router: Router, is_remote: bool) {
     let service = service_fn(move |request| {
         let router = router.clone();
-        Box::pin(async move { Ok::<_, Infallible>(routes::answer(router, request).await) })
+        Box::pin(async move { Ok::<_, Infallible>(routes::answer(router, request, is_remote).await) })
     });
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -2,9 +2,9 @@
 //!
 //! # Guarantees
 //!
-//! A page in somebody's browser that was loaded from elsewhere can't read what is here, also where its own name leads to this
-//! machine (DNS rebinding): a request must name a loopback address or `localhost` ([`host`]). The page loads nothing, is shown
-//! in no frame and sends nothing anywhere ([`page::Document::policy`]). Nothing is kept in caches.
+//! On loopback, a request must name a loopback address or `localhost` ([`host`]), which prevents DNS rebinding. The
+//! status page loads nothing, is shown in no frame and sends nothing anywhere ([`page::Document::policy`]). Nothing is
+//! cached.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -53,8 +53,10 @@ pub(super) fn routes(node: Handle) -> Router {
 }
 
 /// The answer to a request. Its body is never read.
-pub(super) async fn answer<B>(router: Router, request: Request<B>) -> Response<Body> {
-    let mut response = match host(&request) {
+///
+/// A listener that `is_remote` accepts any `Host`: probes and scrapers use names that only their platform knows.
+pub(super) async fn answer<B>(router: Router, request: Request<B>, is_remote: bool) -> Response<Body> {
+    let mut response = match if is_remote { Ok(()) } else { host(&request) } {
         Ok(()) => match router.oneshot(request.map(|_| Body::empty())).await {
             Ok(response) => response,
             Err(never) => match never {},

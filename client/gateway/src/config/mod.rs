@@ -107,8 +107,11 @@ pub struct Config {
     pub cards: Cards,
     /// HTTP for programs.
     pub api: Option<Api>,
-    /// Where metrics and `/healthz` are served over plain HTTP: a loopback address.
+    /// Where metrics and `/healthz` are served over plain HTTP.
     pub metrics_listen: Option<SocketAddr>,
+    /// Allows a `metrics_listen` other than loopback.
+    #[serde(default)]
+    pub metrics_remote: bool,
     /// A directory with files `CODE.ftl` that override texts or add languages.
     pub texts: Option<PathBuf>,
     /// The provider's identity, and the defaults for all mails.
@@ -282,8 +285,14 @@ impl Config {
         if let Some(problem) = self.profiles().find_map(problem) {
             return Some(problem);
         }
-        let public = self.metrics_listen.filter(|address| !address.ip().is_loopback());
-        public.map(|address| format!("metrics_listen is {address}: only a loopback address is allowed"))
+        let public =
+            self.metrics_listen.filter(|address| !address.ip().is_loopback() && !self.metrics_remote);
+        public.map(|address| {
+            format!(
+                "metrics_listen is {address}, but metrics have no TLS and no authentication; use a loopback \
+                 address, or set metrics_remote = true on a trusted network"
+            )
+        })
     }
 
     fn profile_conflict(&self, profile: &Profile) -> Option<String> {

@@ -3,7 +3,7 @@
 //! # Guarantees
 //!
 //! - A scrape costs the database nothing: mails and tasks are counted periodically, less often the longer it takes.
-//! - A page in somebody's browser can't read what is here: a request must name a loopback address or `localhost`.
+//! - On loopback, a request must name a loopback address or `localhost`, which prevents DNS rebinding.
 
 #[cfg(test)]
 mod tests;
@@ -39,20 +39,22 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// When the port can't be served any more.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let recorder = recorder()?;
-    let router = Router::new()
+    let mut router = Router::new()
         .route(
             "/metrics",
             get(move || async { ([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()) }),
         )
         .route("/healthz", get(health))
-        .layer(middleware::from_fn(this_machine::serve_only))
         .with_state(Arc::clone(&gateway));
+    if listener.local_addr()?.ip().is_loopback() {
+        router = router.layer(middleware::from_fn(this_machine::serve_only));
+    }
     let serving = axum::serve(listener, router).with_graceful_shutdown(gateway.stopping());
     tokio::select! {
-            served = serving => Ok(served?),
-            never = watch_health(&gateway, recorder) => match never {},
-    never = watch_counts(&gateway) => match never {},
-        }
+        served = serving => Ok(served?),
+        never = watch_health(&gateway, recorder) => match never {},
+        never = watch_counts(&gateway) => match never {},
+    }
 }
 
 /// Whether the gateway can accept mails: for whoever restarts it, or routes mails to another one.
