@@ -335,7 +335,7 @@ def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
     rows = [
         row("Postfix alone", [turn.delivered for turn in alone], alone),
         row("certified, until recipients have them", [turn.delivered for turn in certified], certified),
-        row("certified, until senders were told, too", [turn.told for turn in certified], certified),
+        row("certified, until senders are notified", [turn.told for turn in certified], certified),
     ]
 
     def cost(name: str, rate: Callable[[Turn], float]) -> str:
@@ -348,30 +348,30 @@ def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
 
     memory = [f"| {size / 1e6:g} MB | {peak / 1e6:.0f} MB |" for size, peak in peaks.items()]
     return f"""{HEADING}
-Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffinity(0))} cores. Postfix alone and Postfix with the gateway had {len(alone)} turns each; the medians stand here.
+Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffinity(0))} cores. Postfix alone and Postfix with the gateway had {len(alone)} alternating runs each, and the table shows the medians.
 
 | mails of {SIZE // 1000} kB | a minute | of Postfix alone | Postfix's CPU (ms) | the gateway's |
 | --- | --: | --: | --: | --: |
 {chr(10).join(rows)}
 
-A certified mail passes through Postfix's queue twice, before and after it is sealed, and the notice to its sender once more. Postfix alone computes {work:.1f} times as long for it as for an ordinary mail. So where Postfix keeps all cores busy, {1 / work:.2f} of its own rate is the most that any gateway could reach.
+A certified mail passes through Postfix's queue twice, before and after it is sealed, and the notice to its sender once more. Postfix itself uses {work:.1f} times as much CPU time for it as for an ordinary mail. So where Postfix keeps all cores busy, {1 / work:.2f} of its own rate is the most that any gateway could reach.
 
 Those mails have a proof of posting, which the sender gets as a sealed PDF (key in a file, no time stamp). The same run without both:
 
 | mails a minute | without posting and sealing | with them | ratio |
 | --- | --: | --: | --: |
 {cost("until recipients have them", lambda turn: turn.delivered)}
-{cost("until senders were told, too", lambda turn: turn.told)}
+{cost("until senders are notified", lambda turn: turn.told)}
 
 They raise the CPU time for a mail {cpu("fairpost-gateway")} in the gateway, and {cpu("fairpostd")} in the cluster.
 
-From "accept" to the readable page {answers.people} people at once wait {answers.part(50):.0f} ms (median) and {answers.part(95):.0f} ms (p95). Gateway and cluster compute {answers.used:.0f} ms for each of them.
+From "accept" to the readable page {answers.people} people at once wait {answers.part(50):.0f} ms (median) and {answers.part(95):.0f} ms (p95). Gateway and cluster use {answers.used:.0f} ms of CPU time for each of them.
 
-| certified mails of | the gateway's most memory |
+| certified mails of | the gateway's peak memory |
 | --- | --: |
 {chr(10).join(memory)}
 
-Whoever accepts a long mail has a certificate made with the mail inside. All that are being made take 256 MB at most.
+When a mail is accepted, the gateway embeds it in the delivery certificate. All certificates in progress together use at most 256 MB.
 """
 
 

@@ -93,17 +93,17 @@ def document(left: str, right: str) -> str:
 
 # The stages that a reader can do something about, or has an alert for, and what they are.
 STAGES = {
-    'release_seconds{stage="whole"}': "a receipt, at the server that was asked",
-    'release_seconds{stage="order"}': "of that: until the log has it and the server has decided",
-    'release_seconds{stage="finish"}': "of that: votes, shares and the token",
+    'release_seconds{stage="whole"}': "a receipt, at the contacted server",
+    'release_seconds{stage="order"}': "of which: ordering by Raft",
+    'release_seconds{stage="finish"}': "of which: votes, shares and the token",
     "log_fsync_seconds": "a sync of the log",
-    "witness_fsync_seconds": "a sync of votes and certificates",
+    "witness_fsync_seconds": "a sync of votes and quorum certificates",
 }
 
 
 def rates(results: Results) -> str:
-    header = ["clients", "exchanges/s", "of the bound", "in an entry", "p50 (ms)", "p99 (ms)", "proof p50 (ms)"]
-    header += ["CPU of a node (ms)", "memory of a node (MB)", "cores others used"]
+    header = ["clients", "exchanges/s", "of the bound", "exchanges per log entry", "p50 (ms)", "p99 (ms)", "proof p50 (ms)"]
+    header += ["CPU per server (ms)", "memory per server (MB)", "cores used by others"]
     rows: list[Row] = []
     for report in results["fairpost"]:
         nodes, latency = report["nodes"], report["latency_seconds"]
@@ -164,7 +164,7 @@ def growth(results: Results) -> str:
             row = [f"{what}, {clients}", *(show(middle(values)) for values in of), f"{middle(ratios):.2f}"]
             rows.append([*row, f"{min(ratios):.2f} to {max(ratios):.2f}"])
     rested = [resident(cluster["rounds"][-1]["64"]) for cluster in (small, large)]
-    rows.append(["memory of a node, last round (MB)", *(f"{value / 1e6:.0f}" for value in rested), f"{rested[1] / rested[0]:.2f}", ""])
+    rows.append(["memory per server, last round (MB)", *(f"{value / 1e6:.0f}" for value in rested), f"{rested[1] / rested[0]:.2f}", ""])
     header = ["median of the rounds", *(f"{cluster['exchanges']:,} stored" for cluster in (small, large)), "ratio", "in the rounds"]
     return table(header, rows)
 
@@ -176,26 +176,26 @@ def page(results: Results) -> str:
     stored = (large["disk_bytes"] - small["disk_bytes"]) / (large["exchanges"] - small["exchanges"])
     return f"""# Performance
 
-`make bench` measures all of this in about an hour and writes this page: don't edit it. `tools/bench --help` has its sizes. Version {results["version"]}, `release` profile, beside etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios say more than the numbers.
+`make bench` measures everything on this page in about an hour and generates the page, so don't edit it. `tools/bench --help` lists the sizes. Version {results["version"]}, `release` profile, compared with etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios are more meaningful than the absolute numbers.
 
 ![Rate and latency by the number of clients](performance.svg)
 
 ## Exchanges
 
 {rates(results)}
-In an exchange the recipient hands in a receipt and gets the token that opens the mail (p50, p99). Then the sender fetches the proof. The **bound** is the rate that unavoidable cryptography alone would allow on all cores, each operation measured in the same run. With {many["clients"]} clients it takes {ms(many["bound"]["seconds_per_exchange"])} ms of all servers together, most of it for these: {costs(many)}. Where the last column is not near 0, something else ran on the machine: measure again.
+In an exchange the recipient submits a receipt and gets the token that opens the mail (p50, p99). Then the sender fetches the proof. The **bound** is the rate that unavoidable cryptography alone would allow on all cores, each operation measured in the same run. With {many["clients"]} clients it takes {ms(many["bound"]["seconds_per_exchange"])} ms of all servers together, most of it for these: {costs(many)}. If the last column is not near 0, another program was running, and the measurement should be repeated.
 
-With one client the median is {one["unavoidable"]["latency_ratio"]:.1f} times the {ms(one["unavoidable"]["seconds"])} ms that syncs and cryptography take one after the other. With {many["clients"]} clients the servers measured:
+With one client the median is {one["unavoidable"]["latency_ratio"]:.1f} times the {ms(one["unavoidable"]["seconds"])} ms that disk syncs and cryptography need on the critical path. With {many["clients"]} clients the servers measured:
 
 {stages(many)}
-## Beside etcd
+## Comparison with etcd
 
-etcd shows what it costs to replicate and sync with one trusted leader, and nobody who signs or verifies. It has the same disk, clients and number of members, and no TLS. A put is a new key with 1 KiB, about what a receipt and its NRO have. An exchange syncs three times on each server, a put once.
+etcd shows what it costs to replicate and sync with a trusted leader and without signatures. It has the same disk, clients and number of members, and no TLS. A put is a new key with 1 KiB, about the size of a receipt with the sender's signed statement (NRO). An exchange syncs three times on each server, a put once.
 
 {beside_etcd(results)}
-## As it grows
+## Growth of the database
 
-Two clusters run side by side, one with {small["exchanges"]:,} exchanges stored and one with {large["exchanges"]:,}. The same load goes to each by turns, in {len(small["rounds"])} rounds.
+Two clusters run side by side, one with {small["exchanges"]:,} exchanges stored and one with {large["exchanges"]:,}. The same load alternates between them, in {len(small["rounds"])} rounds.
 
 {growth(results)}
 An exchange takes **{stored:.0f} bytes** on the disk of each server, with its evidence and token.

@@ -64,13 +64,12 @@ The points of a host follow each other on one cluster, so later ones also pay fo
 
 ![Goodput and p99 by offered load](overload.svg)
 
-The plot shows an open loop (`fairpostctl bench --rate`), which retries nothing. Clients in a closed loop wait as they
-are told and retry; under overload many wait for longer than a point lasts, so they have no p99. etcd queues what it can't serve.
+The plot shows an open loop (`fairpostctl bench --rate`), which retries nothing. Clients in a closed loop honour the retry delay and retry; under overload many wait for longer than a point lasts, so they have no p99. etcd queues what it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
 In all of Fairpost's runs together there were {elections:.0f} elections and {eras:.0f} eras.
 
-Here the host turns bad for {recipes[0]["seconds"]} s while the load runs. *Frozen* stops each server for 0.25 to 0.75 s
-between slices of 0.1 s. Then the load ends, and one mail is opened on the same bad host.
+In the next table the host is degraded for {recipes[0]["seconds"]} s while the load runs. *Frozen* stops each server for 0.25 to 0.75 s
+between slices of 0.1 s. Then the load ends, and one mail is opened on the host, which is still degraded.
 
 {table(["host", "version", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""

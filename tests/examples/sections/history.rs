@@ -49,7 +49,7 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
          | | exchanges | exchanges/s | of the bound | peak memory (MB) |\n| --- | --: | --: | --: | --: |\n\
          | the bound | | {bound:.0} | | |\n"
     );
-    let newcomer = "a newcomer's catch-up";
+    let newcomer = "a new member's catch-up";
     for (name, size, run) in
         [("`backup verify`", small, verify), (newcomer, small, first), (newcomer, large, second)]
     {
@@ -168,7 +168,7 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     let caveat =
         if has_lasted { "" } else { " The catch-up ended before the load did, so this is too high." };
     Ok(format!(
-        "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a newcomer catches \
+        "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a new member catches \
          up: {:.2} of its rate. Each is the median of {TURNS} turns of {LOAD_SECONDS} s.{caveat}",
         during / without
     ))
