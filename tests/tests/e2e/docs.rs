@@ -1,10 +1,10 @@
-//! What the documents say of the tests.
+//! The tests that docs/attacks.md names exist.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// All functions in the Rust sources below this folder that a `#[test]` stands above, or that a test calls by its name.
+/// Collects the names of all functions in the Rust sources below this directory.
 fn functions(folder: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -25,7 +25,7 @@ fn every_test_in_the_threat_model_exists() {
     for folder in ["proto", "node", "client", "ops", "tests"] {
         functions(&root.join(folder), &mut there);
     }
-    let text = fs::read_to_string(root.join("docs/threat-model.md")).unwrap();
+    let text = fs::read_to_string(root.join("docs/attacks.md")).unwrap();
     let named = text.split('`').skip(1).step_by(2);
     let tests: Vec<&str> = named.filter(|name| name.matches('_').count() >= 2).collect();
     assert!(tests.len() > 30, "it names {}", tests.len());
