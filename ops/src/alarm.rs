@@ -1,10 +1,10 @@
-//! What is wrong with a cluster, and that its operators know of it.
+//! Listing and acknowledging alarms.
 //!
 //! # Specification
 //!
-//! An acknowledgement covers one kind of alarm of one member, or of the whole cluster, until a time. The members keep it, so that all
-//! operators, the status page and the alerts know of it. It counts when more than `f` of them tell it
-//! ([`Acknowledgement`]).
+//! An acknowledgement covers one kind of alarm, of one member or of the whole cluster, until it expires. The members
+//! store it, so all operators, the status page and the alerts see it. It is in effect when more than `f` members report
+//! it ([`Acknowledgement`]).
 
 use fairpost_api::v1::AcknowledgeAlarmRequest;
 use fairpost_node::telemetry::assess::{Acknowledgement, Alarm, Kind, Report};
@@ -26,19 +26,19 @@ pub enum Error {
     #[error(transparent)]
     Unknown(#[from] Unknown),
     /// There is no such kind.
-    #[error("there is no alarm of the kind {word:?}; there are {}", Kind::ALL.map(Kind::word).join(", "))]
+    #[error("unknown alarm kind {word:?}; the kinds are {}", Kind::ALL.map(Kind::word).join(", "))]
     Kind {
         /// The word.
         word: String,
     },
     /// It is about a member, and none was named; or the other way round.
-    #[error("{kind} is about {}", if kind.is_members() { "one member: name it" } else { "the whole cluster: name no member" })]
+    #[error("the alarm {kind} applies to {}", if kind.is_members() { "one member: specify which" } else { "the whole cluster: don't specify a member" })]
     Whose {
         /// The kind.
         kind: Kind,
     },
     /// There is nothing to acknowledge.
-    #[error("nothing is wrong with {whose} now: to acknowledge what may come, name its kind with --alarm")]
+    #[error("{whose} has no active alarm: to acknowledge one in advance, specify its kind with --alarm")]
     Nothing {
         /// Whose alarms were looked for.
         whose: String,
@@ -86,13 +86,13 @@ impl List {
             ]
         });
         let mut text = match self.alarms.as_slice() {
-            [] => "nothing alarms\n".to_owned(),
+            [] => "no active alarms\n".to_owned(),
             _ => table::text(std::iter::once(head).chain(rows)),
         };
         for known in &self.acknowledged {
             let Acknowledgement { alarm, member, until, by, comment } = known;
             let is_now = self.alarms.iter().any(|now| now.alarm == Some(*alarm) && now.member == *member);
-            let over = if is_now { "" } else { ", which is over" };
+            let over = if is_now { "" } else { ", no longer active" };
             let whose = member.as_deref().map(|member| format!(" of {member}")).unwrap_or_default();
             let comment = if comment.is_empty() { String::new() } else { format!(": {comment}") };
             let by = by.get(..12).unwrap_or(by);
@@ -212,10 +212,10 @@ mod tests {
         assert_eq!(wanted(Some("n4"), &["disk", "disk"]).unwrap().kinds, [Kind::Disk]);
         for (member, words, says) in [
             (Some("n9"), &[][..], "the members are n1"),
-            (Some("n4"), &["gone"], "there are no-answer, not-ready"),
+            (Some("n4"), &["gone"], "the kinds are no-answer, not-ready"),
             (Some("n4"), &["fork"], "the whole cluster"),
             (None, &["disk"], "one member"),
-            (None, &[], "nothing is wrong with the cluster as a whole"),
+            (None, &[], "the cluster as a whole has no active alarm"),
         ] {
             let error = wanted(member, words).unwrap_err().to_string();
             assert!(error.contains(says), "{says:?}: {error}");

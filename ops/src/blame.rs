@@ -1,10 +1,10 @@
-//! Whom the nodes blame, and why they did not sign.
+//! Accusations of Byzantine behaviour (blame), and the servers' refusals to sign.
 //!
 //! # Specification
 //!
-//! Every member of the newest view in the trust file is asked, as for [`crate::status`]. What each says is shown as its
-//! word: a node that lies can blame whom it likes. Only a proof of misconduct speaks for itself, and it is given out
-//! only if it convicts the member by the trust file at hand ([`proof_against`]; test
+//! Every member of the newest view in the trust file is queried, as for [`crate::status`]. Each answer is shown as that
+//! member's claim, since a Byzantine server can accuse anyone. Only a proof of misconduct is verifiable, and it is
+//! returned only if it convicts the member under the given trust file ([`proof_against`]; test
 //! `only_a_proof_that_convicts_the_member_is_given_out`).
 
 mod show;

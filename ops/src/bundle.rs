@@ -1,24 +1,24 @@
-//! A file for whoever helps: how nodes and cluster are, without secrets and without personal data.
+//! The support bundle: the state of servers and cluster, without secrets or personal data.
 //!
 //! # Specification
 //!
 //! A tar archive. Every file in it is text, and passes through [`Redaction`] before it is written:
 //!
-//! | file | what |
+//! | file | content |
 //! |---|---|
-//! | `about.json` | when, which program, which kernel, how many processors, how much memory |
-//! | `status.json`, `blames.json`, `refusals.json`, `certificates.json`, `doctor.json` | what the verbs of these names print |
-//! | `metrics/`*node*`.prom` | what each node measures |
-//! | `config/`*node*`.json` | each value of a node's configuration and where it comes from |
-//! | `logs/`*file* | the ends of log files that were named; a second one of the same name has a number behind it |
+//! | `about.json` | time, program version, kernel, processors and memory |
+//! | `status.json`, `blames.json`, `refusals.json`, `certificates.json`, `doctor.json` | those subcommands' output |
+//! | `metrics/`*node*`.prom` | each server's metrics |
+//! | `config/`*node*`.json` | each configuration value and its source |
+//! | `logs/`*file* | the tails of the given log files; duplicate names get a number |
 //!
 //! # Guarantees
 //!
-//! No file of keys is put in. Mail addresses, secrets of the nodes whose configurations were named (looked for in every encoding in which
-//! they lie in their files), and PEM blocks, also those that are cut off or torn apart, are replaced, wherever they stand (tests
-//! `addresses_and_secrets_are_replaced_wherever_they_stand`, `a_key_that_is_cut_off_is_replaced_too`,
-//! `the_doctor_says_what_is_wrong_and_a_bundle_holds_no_secret_and_no_address`). As long as such a secret can't be read, no log is put in
-//! (`no_log_is_put_in_while_a_secret_is_not_known`).
+//! No key file is included. Mail addresses, the secrets of the servers whose configurations were given (in every
+//! encoding that their files use), and PEM blocks, even truncated or split ones, are redacted wherever they occur
+//! (tests `addresses_and_secrets_are_replaced_wherever_they_stand`, `a_key_that_is_cut_off_is_replaced_too`,
+//! `the_doctor_says_what_is_wrong_and_a_bundle_holds_no_secret_and_no_address`). If such a secret can't be read, no log
+//! is included (`no_log_is_put_in_while_a_secret_is_not_known`).
 
 mod redaction;
 
@@ -56,14 +56,15 @@ pub enum Error {
     },
     /// What must not get out can't be looked for.
     #[error(
-        "no log is put in while the secrets of the nodes are not known: {problem}; mend that, or leave out --log"
+        "can't include logs, because the servers' secrets can't be read and so can't be redacted: {problem}; fix \
+         that, or omit --log"
     )]
     Unknown {
         /// Which file can't be read, and why.
         problem: String,
     },
     /// The file is there already.
-    #[error("{path} is there already, and was not touched; choose another file")]
+    #[error("{path} already exists, and was not changed; choose another file")]
     Exists {
         /// The file.
         path: PathBuf,

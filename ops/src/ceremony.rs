@@ -1,8 +1,9 @@
-//! Runs a key ceremony: has it begin, shows how far it is, and fetches what it made.
+//! Drives the key ceremony (distributed key generation): starts it, reports progress, and fetches the result.
 //!
-//! The nodes make the key among themselves; nothing secret comes by here. What a node says about the ceremony is believed once
-//! `f + 1` say the same, since one of them is honest. The trust file is taken only from a transcript that holds
-//! ([`Transcript::check`]), for the proposal at hand; and the key is made when `f + 1` nodes have it.
+//! The servers generate the key among themselves; no secret passes through this program. A report about the ceremony is
+//! trusted once `f + 1` servers agree on it, since one of them is honest. The trust file is taken only from a valid
+//! transcript ([`Transcript::check`]) for the given proposal, and the ceremony is complete when `f + 1` servers have
+//! the key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -53,16 +54,17 @@ pub enum Error {
         members: Vec<String>,
     },
     /// Nobody lets the attempt begin.
-    #[error("no attempt can begin: {0}")]
+    #[error("can't start a key generation attempt: {0}")]
     Refused(String),
     /// The attempt can't finish.
     #[error(
-        "attempt {attempt} can't finish: {why}{}; {}",
+        "key generation attempt {attempt} can't finish: {why}{}; {}",
         if named.is_empty() { String::new() } else { format!(" (see {})", named.join(", ")) },
         match (fixed, named.is_empty()) {
-            (true, _) => "its key is fixed, so it takes another proposal",
-            (false, true) => "run this again with --again",
-            (false, false) => "run this again with --again, and where a member can be spared, --without it",
+            (true, _) => "its key is already determined, so a new proposal is required",
+            (false, true) => "rerun this command with --again",
+            (false, false) => "rerun this command with --again, and exclude the failing member with --without if it \
+                can be spared",
         }
     )]
     Dead {
@@ -77,14 +79,15 @@ pub enum Error {
     },
     /// It takes longer than one wanted to wait.
     #[error(
-        "the key ceremony waits: {waiting}; it goes on by itself when they are there, and this command can be run again"
+        "the key ceremony is waiting: {waiting}; it resumes automatically when those members are back, and this \
+         command can be rerun"
     )]
     Waiting {
         /// For whom and what.
         waiting: String,
     },
     /// A transcript does not hold.
-    #[error("the transcript of {node} does not hold: {source}")]
+    #[error("the key ceremony transcript from {node} is invalid: {source}")]
     Transcript {
         /// Who gave it.
         node: String,
@@ -92,7 +95,7 @@ pub enum Error {
         source: Box<TranscriptError>,
     },
     /// A transcript is of another proposal.
-    #[error("the transcript of {node} is of proposal {found}, and this is {expected}")]
+    #[error("the key ceremony transcript from {node} is for proposal {found}, not {expected}")]
     Other {
         /// Who gave it.
         node: String,
@@ -270,8 +273,9 @@ pub async fn run(
             }
         }
         if begun.elapsed() > options.timeout {
-            let waiting =
-                line.or(last).map_or_else(|| "the nodes do not say the same yet".into(), |line| line.text);
+            let waiting = line
+                .or(last)
+                .map_or_else(|| "the servers do not report the same state yet".into(), |line| line.text);
             return Err(Error::Waiting { waiting });
         }
         // Nothing tells when a node has come further.
@@ -382,7 +386,7 @@ fn describe(
             }
             Err(status) => problems.push(format!("{name} does not answer: {}", explain(status))),
             Ok(progress) if progress.trust.is_empty() && !about(proposal, progress) => {
-                problems.push(format!("{name} has another proposal"));
+                problems.push(format!("{name} has a different proposal"));
             }
             Ok(progress) if !progress.lost.is_empty() => {
                 let lost: String = progress.lost.chars().take(WORDS).collect();
@@ -395,13 +399,13 @@ fn describe(
         return (!problems.is_empty()).then(|| Line { done: 0, text: problems.join("; ") });
     };
     let (done, doing) = match progress.step() {
-        CeremonyStep::Unspecified | CeremonyStep::NotBegun => (0, "not begun"),
-        CeremonyStep::Joining => (0, "one-time keys are published"),
-        CeremonyStep::Dealing => (1, "secrets are drawn and dealt"),
-        CeremonyStep::Reporting => (2, "what was dealt is checked"),
-        CeremonyStep::Signing => (3, "the set that counts is signed"),
-        CeremonyStep::Proving => (4, "the shares are shown to work"),
-        CeremonyStep::Done => (5, "the nodes write their shares"),
+        CeremonyStep::Unspecified | CeremonyStep::NotBegun => (0, "not started"),
+        CeremonyStep::Joining => (0, "publishing one-time keys"),
+        CeremonyStep::Dealing => (1, "generating and distributing secret shares"),
+        CeremonyStep::Reporting => (2, "verifying the received shares"),
+        CeremonyStep::Signing => (3, "signing the set of qualified dealers"),
+        CeremonyStep::Proving => (4, "testing the key shares"),
+        CeremonyStep::Done => (5, "writing the key shares to disk"),
     };
     let mut text = match progress.attempt {
         0 => doing.to_owned(),
@@ -414,7 +418,8 @@ fn describe(
     }
     for complaint in &progress.complaints {
         let state = if complaint.opened { "answered" } else { "open" };
-        problems.push(format!("{} complains of {} ({state})", complaint.by, complaint.dealer));
+        problems
+            .push(format!("{} has filed a complaint against {} ({state})", complaint.by, complaint.dealer));
     }
     for misdeed in &progress.misdeeds {
         problems.push(format!("{} {}", misdeed.member, misdeed.what));
@@ -485,7 +490,7 @@ async fn transcript(proposal: Digest, node: Node, patience: Duration) -> Result<
     };
     let bytes = match tokio::time::timeout(patience.saturating_mul(10), read).await {
         Ok(read) => read.map_err(|status| silent(explain(&status)))?,
-        Err(_) => return Err(silent("its transcript does not come to an end".into())),
+        Err(_) => return Err(silent("timed out while downloading its transcript".into())),
     };
     check(&bytes, Some(proposal), &node.name)
 }

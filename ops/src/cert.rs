@@ -1,7 +1,7 @@
-//! Until when certificates last, new ones for a node's TLS, and the one that a node shows.
+//! Certificate expiry, and renewing and fetching a server's TLS certificate.
 //!
-//! Nodes, their clients and operators look at the identity that a TLS certificate speaks for, and not at its dates; clients of other
-//! makes look at the dates. The authorities that vouch for people stop to be believed when their certificates end.
+//! Fairpost's servers, clients and tools check the identity that a TLS certificate is bound to, not its dates;
+//! third-party clients check the dates. A CA for user certificates is no longer trusted once its certificate expires.
 
 mod show;
 
@@ -142,7 +142,7 @@ impl Report {
         });
         let mut text = crate::table::text(std::iter::once(head).chain(rows));
         for node in &self.unreached {
-            text.push_str(&format!("{node} does not answer: its certificate is not known\n"));
+            text.push_str(&format!("{node} does not answer: its certificate was not checked\n"));
         }
         text
     }

@@ -1,4 +1,4 @@
-//! A cluster, and an operator's calls to its members: to one, or to all at once.
+//! An operator's client for a cluster: calls one member, or all concurrently.
 
 use std::path::Path;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub type Said<T> = (String, Result<T, String>);
 
 /// Nobody answers but to refuse the operator's key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this operator's key is not one of this cluster's: {reason} ({})", by.join(", "))]
+#[error("this key is not an operator key of this cluster: {reason} ({})", by.join(", "))]
 pub struct Stranger {
     /// The members that refuse it.
     pub by: Vec<String>,

@@ -1,32 +1,33 @@
-//! What `fairpostctl` does for operators: make a cluster, look after it, explain a node's configuration.
+//! The library behind `fairpostctl`: bootstrapping, monitoring, reconfiguring and auditing a cluster.
 //!
-//! - [`audit`](mod@audit): the evidence logs of all nodes, verified and compared.
-//! - [`backup`](mod@backup): what the cluster has decided, saved while it runs.
-//! - [`bench`](mod@bench): how fast a cluster is, and how fast its cryptography would let it be.
-//! - [`bundle`]: what whoever helps needs to know, and nothing that is secret or private.
-//! - [`cert`]: until when certificates last, and new ones.
-//! - [`ceremony`]: the key ceremony, begun and watched.
-//! - [`change`]: other servers, other rules, or new shares.
-//! - [`cluster`]: a cluster, and an operator's calls to its members.
-//! - [`doctor`](mod@doctor): what is wrong, and what to do about it.
-//! - [`evidence`]: a node's evidence log, taken to a file and verified there.
-//! - [`exchange`]: exchanges, as the nodes have them.
-//! - [`init`]: all nodes of a cluster for one machine, with keys, a proposal and a development CA.
-//! - [`lineage`]: a member's servers of several epochs on one machine.
-//! - [`member`]: has one member step down, or takes it out of service.
-//! - [`node`]: one new server, with its keys and its card.
-//! - [`proposal`]: who is to be in a new cluster, and which operators agreed to it.
-//! - [`retire`](mod@retire): the end of an epoch on a member's machine.
-//! - [`revocation`]: people's certificates that count no more.
-//! - [`status`]: how every member is, and what that means for the cluster.
-//! - [`settings`]: each value of a node's configuration, and where it comes from.
-//! - [`share`]: a share encrypted in its file, opened and closed in the node.
-//! - [`startup`]: whether a node would start as it is.
-//! - [`upgrade`]: whether all servers have a version, and the level by which they judge.
-//! - [`alarm`]: what is wrong, and that operators know of it.
-//! - [`operator`]: an operator's key, and the connections that it opens.
+//! - [`alarm`]: lists and acknowledges alarms.
+//! - [`audit`](mod@audit): verifies and compares the evidence logs of all members.
+//! - [`backup`](mod@backup): saves, verifies and restores backups.
+//! - [`bench`](mod@bench): benchmarks a cluster.
+//! - [`blame`]: accusations of Byzantine behaviour, and refusals to sign.
+//! - [`bundle`]: the redacted support bundle.
+//! - [`ceremony`]: drives distributed key generation.
+//! - [`cert`]: certificate expiry and renewal.
+//! - [`change`]: reconfiguration of members, parameters or key shares.
+//! - [`cluster`]: an operator's client for a cluster.
+//! - [`doctor`](mod@doctor): diagnoses problems and suggests fixes.
+//! - [`evidence`]: exports and verifies an evidence log.
+//! - [`exchange`]: inspects stored exchanges.
+//! - [`init`]: creates a whole cluster on one machine.
+//! - [`lineage`]: finds a member's servers of several epochs on one machine.
+//! - [`member`]: leadership transfer and draining.
+//! - [`node`]: creates one server's keys, configuration and card.
+//! - [`operator`]: operator keys and authenticated connections.
+//! - [`proposal`]: the members and parameters of a new cluster, with their approvals.
+//! - [`retire`](mod@retire): retires an epoch manually.
+//! - [`revocation`]: revokes user certificates.
+//! - [`settings`]: each configuration value and its source.
+//! - [`share`]: encrypts, locks and unlocks a key share.
+//! - [`startup`]: checks whether a server would start.
+//! - [`status`]: the status of every member, and the cluster's health.
+//! - [`upgrade`]: rolling upgrades and the feature level.
 //!
-//! The command itself, with a file for each verb in `verbs`, only reads arguments, calls one of these and prints.
+//! The binary has one file per subcommand in `commands`. Each only parses arguments, calls this library and prints.
 
 pub mod alarm;
 pub mod audit;

@@ -1,5 +1,5 @@
-//! A member's epochs on this machine. Its owner names the one configuration that the unit has, and commands find the
-//! [directories](layout) of later epochs from there.
+//! Finds a member's servers of all epochs on this machine. The operator passes the one configuration file that the
+//! systemd unit uses, and commands find the [directories](layout) of later epochs from there.
 
 use std::path::{Path, PathBuf};
 

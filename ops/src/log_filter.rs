@@ -1,4 +1,4 @@
-//! What a node logs, changed while it runs.
+//! Changes a running server's log filter.
 
 use fairpost_api::v1::{LogFilter, SetLogFilterRequest};
 

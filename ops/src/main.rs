@@ -1,4 +1,4 @@
-//! `fairpostctl`: the operators' command.
+//! `fairpostctl`: the command-line tool for operators.
 
 mod shared;
 mod verbs;
@@ -9,7 +9,7 @@ use clap::{ArgMatches, Command, Parser};
 use fairpost::arguments::refuse_dash;
 use shared::{ERROR, Failure, USAGE, tell};
 
-/// All verbs, in the order of the help.
+/// All subcommands.
 const VERBS: &[Entry] = &[
     verb::<verbs::init::Init>("init"),
     verb::<verbs::node::Node>("node"),
@@ -40,13 +40,27 @@ const VERBS: &[Entry] = &[
     verb::<verbs::man::Man>("man"),
 ];
 
-/// The exit codes of verbs that say how the cluster is.
-const EXITS: &str =
-    "Exit codes: 0 fine, 1 error, 2 degraded, 3 no quorum, 64 wrong usage, 75 nobody answered.";
+/// The headings of `--help`, and the subcommands under each. A heading needs several words: scripts that parse the
+/// help take a single word for the end of `Commands:`.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Bootstrap a cluster", &["init", "node", "operator", "proposal", "key", "ca"]),
+    (
+        "Monitor and troubleshoot",
+        &["status", "health", "alarm", "doctor", "config", "debug", "refusals", "bench"],
+    ),
+    ("Reconfigure and upgrade", &["member", "change", "upgrade"]),
+    ("Manage key shares and certificates", &["share", "cert", "authority"]),
+    ("Audit and back up", &["exchange", "evidence", "audit", "blame", "backup"]),
+    ("Shell integration and help", &["completions", "man", "help"]),
+];
 
-/// What a verb does with its arguments. These and its help are what `Parser` derives.
+/// The exit codes of subcommands that report the cluster's health.
+const EXITS: &str =
+    "Exit codes: 0 healthy, 1 error, 2 degraded, 3 no quorum, 64 wrong usage, 75 no server answered.";
+
+/// A subcommand. `Parser` derives its arguments and its help.
 trait Verb: Parser {
-    /// Gives what the command exits with.
+    /// Returns the exit code.
     fn run(self) -> anyhow::Result<ExitCode>;
 }
 
@@ -82,15 +96,35 @@ fn main() -> ExitCode {
     })
 }
 
-/// The whole command, with the help of all verbs.
+/// The whole command, with all subcommands.
 fn command() -> Command {
-    Command::new("fairpostctl")
+    let command = Command::new("fairpostctl")
         .version(env!("CARGO_PKG_VERSION"))
-        .about("The operators' command of a Fairpost cluster")
+        .about("Administer a Fairpost cluster")
         .after_help(EXITS)
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands(VERBS.iter().map(|verb| (verb.command)().name(verb.name)))
+        .subcommands(VERBS.iter().map(|verb| (verb.command)().name(verb.name)));
+    let template = help_template(&command);
+    command.help_template(template)
+}
+
+/// Clap can't put subcommands under several headings, so the template lists them itself.
+fn help_template(command: &Command) -> String {
+    let styles = command.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut text = format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}\n");
+    for (heading, names) in GROUPS {
+        text.push_str(&format!("\n{header}{heading}:{header:#}\n"));
+        for name in *names {
+            // Clap adds `help` only when it parses.
+            let about = command.find_subcommand(name).and_then(Command::get_about);
+            let about = about.map_or_else(|| "Print the help of a subcommand".into(), ToString::to_string);
+            let summary = about.split(". ").next().unwrap_or_default().trim_end_matches('.');
+            text.push_str(&format!("  {literal}{name:<11}{literal:#}  {summary}\n"));
+        }
+    }
+    format!("{text}\n{header}Options:{header:#}\n{{options}}{{after-help}}")
 }
 
 #[cfg(test)]
@@ -109,6 +143,31 @@ mod tests {
         }
         command().debug_assert();
         check(&command());
+    }
+
+    #[test]
+    fn help_lists_each_subcommand_in_one_group() {
+        let mut command = command();
+        let help = command.render_help().to_string();
+        let (_, groups) = help.split_once("\nCommands:\n").unwrap();
+        let (groups, _) = groups.split_once("\nOptions:\n").unwrap();
+        let rows = groups.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let mut listed: Vec<_> = rows.collect();
+        let mut all: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
+        listed.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(listed, all);
+    }
+
+    #[test]
+    fn force_and_even_so_are_both_accepted() {
+        for subcommand in ["member drain n1", "node retire --config c --epoch 0"] {
+            for (flag, id) in [("--force", "force"), ("--even-so", "even_so")] {
+                let line = format!("fairpostctl {subcommand} {flag}");
+                let matches = command().try_get_matches_from(line.split(' ')).unwrap();
+                assert!(matches.subcommand().unwrap().1.subcommand().unwrap().1.get_flag(id), "{line}");
+            }
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! One member of a cluster: has it make room for another leader, and takes it out of service before it is stopped.
+//! Transfers leadership, and drains a member before it is stopped.
 
 use std::time::Duration;
 
@@ -39,11 +39,12 @@ pub enum Error {
     #[error(transparent)]
     Stranger(#[from] Stranger),
     /// Nobody leads, or nobody who answers.
-    #[error("no leader is known: there is nobody to step down; see `fairpostctl status`")]
+    #[error("the cluster has no known leader to step down; see `fairpostctl status`")]
     NoLeader,
     /// Nobody could be elected.
     #[error(
-        "{running} of {members} members would vote, and an election takes {majority}: nobody else could be elected, and nothing was done"
+        "only {running} of {members} members could vote, but an election requires {majority}: no other leader could \
+         be elected, so nothing was done"
     )]
     Minority {
         /// How many run.
@@ -54,7 +55,7 @@ pub enum Error {
         majority: usize,
     },
     /// Another leads.
-    #[error("{name} does not lead; {leader} does")]
+    #[error("{name} is not the leader; {leader} is")]
     NotLeader {
         /// Who should step down.
         name: String,
@@ -62,14 +63,15 @@ pub enum Error {
         leader: String,
     },
     /// The member that is to lead does already.
-    #[error("{name} leads already")]
+    #[error("{name} is already the leader")]
     Leads {
         /// Its name.
         name: String,
     },
     /// The member that is to lead can't, for now.
     #[error(
-        "{problem}; {leader} still leads. Try again, or let any other lead: `fairpostctl member step-down`"
+        "{problem}; {leader} is still the leader. Retry, or let any other member take over: `fairpostctl member \
+         step-down`"
     )]
     NotTaken {
         /// Who leads, and goes on to.
@@ -79,7 +81,8 @@ pub enum Error {
     },
     /// The leader runs an earlier version.
     #[error(
-        "{leader} runs a version that can't choose who leads next, and still leads; `fairpostctl member step-down` without --to has any other lead"
+        "{leader} runs a version that can't transfer leadership to a specific member, and is still the leader; run \
+         `fairpostctl member step-down` without --to"
     )]
     NoChoice {
         /// Who leads.
@@ -95,7 +98,8 @@ pub enum Error {
     },
     /// It took too long.
     #[error(
-        "no other member leads after {waited:?}; {name} leads again if nobody else can, see `fairpostctl status`"
+        "no other member became leader within {waited:?}; {name} takes over again if no other can, see `fairpostctl \
+         status`"
     )]
     NoOther {
         /// Who stepped down.
@@ -105,8 +109,8 @@ pub enum Error {
     },
     /// Without it and those that are out of service already there would be no verdict.
     #[error(
-        "without {name}, and without those that are drained or not ready, only {left} of the members could take part in a verdict, and \
-         it takes {needed}: nothing was done; bring the others back first (`fairpostctl status`), or say --even-so"
+        "draining {name} would leave only {left} members that are ready to sign, but the quorum is {needed}: nothing \
+         was done; bring the others back first (`fairpostctl status`), or use --force"
     )]
     Needed {
         /// The member.
@@ -118,9 +122,9 @@ pub enum Error {
     },
     /// What it has begun did not end in time.
     #[error(
-        "{name} is drained, but after {waited:?} {under_way} requests are under way there{}; wait, or stop it all the same: clients ask \
-         again elsewhere",
-        if *leads { ", and it leads still" } else { "" }
+        "{name} is drained, but after {waited:?} it still has {under_way} requests in flight{}; wait, or stop it \
+         anyway: clients retry on another server",
+        if *leads { ", and is still the leader" } else { "" }
     )]
     UnderWay {
         /// The member.
@@ -222,14 +226,14 @@ fn leads(report: &Report) -> Option<(String, bool, u64)> {
 }
 
 /// Has a member take no more requests of parties and leave the lead to others, and waits for it, at most `wait`; unless the
-/// cluster could then decide nothing, and that is not wanted `even_so`.
+/// cluster could then decide nothing, unless `force` is set.
 ///
 /// # Errors
 ///
 /// If it is needed, does not answer, or has not finished in time.
-pub async fn drain(cluster: &Cluster, name: &str, even_so: bool, wait: Duration) -> Result<Done, Error> {
+pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -> Result<Done, Error> {
     let member = find(cluster.view(), name)?;
-    if !even_so {
+    if !force {
         can_spare(cluster, name).await?;
     }
     let started = Instant::now();

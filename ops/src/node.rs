@@ -1,24 +1,24 @@
-//! One new server: its keys, its configuration, and the public card by which it asks to become a member.
+//! Creates a new server's keys, its configuration, and the public card with which it applies for membership.
 //!
-//! No private key leaves the folder: the card is all that anybody else needs.
+//! No private key leaves the directory: others need only the card.
 //!
 //! # Specification
 //!
-//! | file | what it is |
+//! | file | content |
 //! |---|---|
 //! | `fairpostd.toml` | the configuration |
 //! | `identity.key` | the Ed25519 identity key, mode 0600 |
 //! | `tls.pem` | the TLS key with its binding to the identity, mode 0600 |
 //! | `node.card` | the public card |
 //!
-//! The approved proposal is to be put beside them as `cluster.proposal`; the key ceremony adds `share.toml` and
-//! `cluster.trust`, there or in the folder for what the server writes itself. For a server that joins a cluster which has a key already, it is the
-//! approved change, as `cluster.change`; `before.trust` says which cluster. Of a member that is restored from a copy, `before.share.toml` has the share that
-//! it deals on.
+//! The operator adds the approved proposal as `cluster.proposal`. The key ceremony adds `share.toml` and
+//! `cluster.trust`, there or in the state directory. A server that joins an existing cluster gets the approved change
+//! as `cluster.change` instead, and `before.trust` identifies the cluster. For a member restored from a share backup,
+//! `before.share.toml` contains the share that it contributes to the resharing.
 //!
 //! # Guarantees
 //!
-//! What is in the folder already is never touched, and a failure leaves nothing behind (as [`crate::init`]).
+//! Existing files are never touched, and a failure leaves nothing behind (as in [`crate::init`]).
 
 use std::fs::File;
 use std::io;

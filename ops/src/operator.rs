@@ -1,6 +1,6 @@
-//! An operator's key: kept in a file of mode 0600, and shown to nodes through TLS.
+//! An operator's key: stored in a file of mode 0600, and presented to servers in TLS client authentication.
 //!
-//! Files of identity keys are PKCS #8 in PEM (RFC 8410, RFC 7468), in the version that `openssl pkey` reads as well.
+//! Identity key files are PKCS #8 in PEM (RFC 8410, RFC 7468), in the version that `openssl pkey` also reads.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -22,7 +22,7 @@ pub enum Error {
     #[error(transparent)]
     File(#[from] keys::Error),
     /// The file holds no key.
-    #[error("{path} holds no Ed25519 key in PKCS #8 PEM: {source}")]
+    #[error("{path} contains no Ed25519 key in PKCS #8 PEM: {source}")]
     Key {
         /// The file.
         path: PathBuf,

@@ -1,4 +1,4 @@
-//! Proposals, as operators make, read and approve them.
+//! Creating, reading and approving proposals for a new cluster.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -53,7 +53,7 @@ pub enum Error {
     #[error(transparent)]
     Approval(#[from] approval::Error),
     /// Two files are about different proposals.
-    #[error("{path} is about proposal {found}, and the first one is {expected}")]
+    #[error("{path} contains proposal {found}, but the first file contains {expected}")]
     Other {
         /// The file.
         path: PathBuf,
@@ -146,7 +146,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<ApprovedProposal, Error> {
     merged.ok_or_else(|| Error::File {
         path: PathBuf::new(),
         expected: "at least one proposal",
-        problem: "none was given".into(),
+        problem: "no file was specified".into(),
     })
 }
 
@@ -163,7 +163,7 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     line(
         "quorum",
         format!(
-            "{} of {} decide; {} may be compromised, {} may be down",
+            "quorum {} of {}; {} may be compromised, {} may be down",
             quorum.q(),
             quorum.n(),
             quorum.f(),
@@ -182,7 +182,7 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     line(
         "approvals",
         format!(
-            "{found} of the {needed} that it takes{}",
+            "{found} of {needed} required{}",
             if found as u64 >= needed { ": a key ceremony can begin" } else { "" }
         ),
     );

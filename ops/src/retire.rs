@@ -1,5 +1,5 @@
-//! `node retire`, which scripts for version 0.1.0-2 call. Epochs retire by themselves, so it only does something for an
-//! epoch that can't: one without the quorum for its hand-over, or whose ledger is not archived yet.
+//! `node retire`, which scripts for version 0.1.0-2 call. Epochs retire automatically, so it acts only on one that
+//! can't: an epoch without a quorum to transfer its pending mails, or whose ledger is not archived yet.
 
 use std::path::Path;
 
@@ -26,17 +26,20 @@ pub enum Error {
     Backup(#[from] backup::Error),
     /// It is the newest epoch.
     #[error(
-        "this member does not know of the end of epoch {0}: only an epoch that a change has ended can retire"
+        "this member has no record that epoch {0} ended: only an epoch that a reconfiguration has ended can be retired"
     )]
     NotEnded(u32),
     /// Its mails may still be accepted.
     #[error(
-        "this epoch has not handed over its open mails, which may be accepted until {0}: keep its members running until \
-         `fairpostctl health` says fine. With --force mails that have no verdict may never get one"
+        "this epoch has not yet transferred its pending mails to the next one, and recipients may accept them until \
+         {0}: keep its members running until `fairpostctl health` says fine. With --force, mails that have no \
+         verdict may never get one"
     )]
     TooEarly(Timestamp),
     /// The member's history does not have it yet.
-    #[error("epoch {0} is not archived here yet: start the server, which does that by itself")]
+    #[error(
+        "epoch {0} is not archived on this member yet: start the server, which archives it automatically"
+    )]
     NotArchived(u32),
 }
 

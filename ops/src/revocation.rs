@@ -1,4 +1,4 @@
-//! Revoking people's certificates: as operators approve it, and in each epoch that still decides.
+//! Revokes user certificates: collects approvals, and submits the revocation to every epoch that is still active.
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +31,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// A file is neither a certificate nor a revocation.
-    #[error("{path}: expected a certificate, or a revocation that somebody has approved: {problem}")]
+    #[error("{path}: expected a certificate or an approved revocation: {problem}")]
     File {
         /// The file.
         path: PathBuf,
@@ -50,7 +50,7 @@ pub enum Error {
         problem: String,
     },
     /// No server answers.
-    #[error("no server of epoch {epoch} has taken it: {problems}")]
+    #[error("no server of epoch {epoch} accepted the revocation: {problems}")]
     Silent {
         /// The epoch.
         epoch: u32,

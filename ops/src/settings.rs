@@ -1,4 +1,4 @@
-//! A node's configuration, explained: each value and where it comes from, and whether the files it names go together.
+//! Explains a server's configuration: each value and its source, and whether the files it refers to are consistent.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -45,7 +45,8 @@ pub enum Error {
     },
     /// There is no trust file, but the proposal that it is made from.
     #[error(
-        "{path}: {source}; the key ceremony makes this file: start the nodes, and run `fairpostctl key ceremony --dir {folder}`"
+        "{path}: {source}; the key ceremony creates this file: start the servers, and run `fairpostctl key ceremony \
+         --dir {folder}`"
     )]
     NotMade {
         /// The trust file.
@@ -64,7 +65,10 @@ pub enum Error {
         problem: String,
     },
     /// The member has left, and its last epoch is over.
-    #[error("the server of {path} has retired, and its member has no later one: nothing of it needs to run")]
+    #[error(
+        "the server configured in {path} has retired, and its member is in no later epoch: it no longer needs to \
+        run"
+    )]
     Retired {
         /// The configuration.
         path: PathBuf,
@@ -84,7 +88,7 @@ pub enum Error {
         source: trust::Error,
     },
     /// The view knows no such member.
-    #[error("the configuration is for node {name:?}, and {trust} knows only {}", members.join(", "))]
+    #[error("the configuration is for member {name:?}, but {trust} lists only {}", members.join(", "))]
     Stranger {
         /// The name in the configuration.
         name: String,
@@ -97,7 +101,9 @@ pub enum Error {
     #[error(transparent)]
     Key(#[from] operator::Error),
     /// The identity key is another's.
-    #[error("{path} is not the identity key of {name}: the view has {expected}, and the file {found}")]
+    #[error(
+        "{path} is not the identity key of {name}: the trust file has {expected}, but this file has {found}"
+    )]
     Identity {
         /// The file.
         path: PathBuf,
@@ -117,7 +123,7 @@ pub enum Error {
         source: CredentialsError,
     },
     /// The TLS credentials speak for another.
-    #[error("{path} does not speak for this node: {source}")]
+    #[error("{path} is not a valid TLS certificate for this server's identity key: {source}")]
     Binding {
         /// The file.
         path: PathBuf,

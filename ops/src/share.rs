@@ -1,9 +1,9 @@
-//! A node's share of the cluster's key: encrypted in its file with a passphrase, opened and closed in the node that runs.
+//! A server's key share: encrypting its file with a passphrase, and locking and unlocking it in the running server.
 //!
 //! # Guarantees
 //!
-//! A file is replaced as a whole, synced, and read again as the node would read it; a passphrase goes to the node that needs it, over
-//! TLS that is pinned to its identity, and nowhere else.
+//! A file is replaced atomically, synced, and read back as the server would read it. A passphrase is sent only to the
+//! server that needs it, over TLS pinned to that server's identity.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -42,8 +42,8 @@ pub enum Error {
     File(#[from] keys::Error),
     /// The share is encrypted, and not with this passphrase.
     #[error(
-        "the share in {path} is already encrypted, and stays as it is: {problem}; to change the passphrase, first `fairpostctl share \
-         open --decrypt-file`"
+        "the key share in {path} is already encrypted, and was not changed: {problem}; to change the passphrase, \
+         first run `fairpostctl share open --decrypt-file`"
     )]
     Encrypted {
         /// The share's file.

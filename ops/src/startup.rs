@@ -1,4 +1,4 @@
-//! Whether a node would start as it is, and sign.
+//! Checks whether a server would start and sign with its current files.
 
 use std::path::{Path, PathBuf};
 
@@ -20,8 +20,9 @@ pub enum Error {
     Data(keys::Error),
     /// It would start, and sign nothing.
     #[error(
-        "the passphrase file {path} does not open the share, so the node would sign nothing: {problem}; put the right one there, or take \
-         `passphrase` out of the configuration and open the share after each start: `fairpostctl share open`"
+        "the passphrase in {path} does not unlock the key share, so the server could not sign: {problem}; correct the \
+         file, or remove `passphrase` from the configuration and unlock the share after each start: `fairpostctl \
+         share open`"
     )]
     Passphrase {
         /// The passphrase's file.

@@ -1,4 +1,4 @@
-//! Tables for people.
+//! Text tables with aligned columns.
 
 /// Rows of cells, the first being the head, in columns as wide as their widest cell.
 pub(crate) fn text<const N: usize>(rows: impl IntoIterator<Item = [String; N]>) -> String {

@@ -1,9 +1,9 @@
-//! Upgrading a cluster: first the programs of its servers, one by one, then its level.
+//! Upgrading a cluster: first a rolling upgrade of the servers, then raising the feature level.
 //!
 //! # Specification
 //!
-//! A level may be raised once each server's program knows it. One that does not would judge otherwise than the others, and stop. A server that is
-//! gone for good is left out by name.
+//! A level may be raised once every server supports it. A server that does not would decide differently from the
+//! others, and stop. A permanently lost server is excluded by name.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const ORDERED: Duration = Duration::from_secs(30);
 pub enum Error {
     /// There is no higher one.
     #[error(
-        "the cluster is at level {level}, and none of its servers' programs knows a higher one that all know"
+        "the cluster is at feature level {level}, and no higher level is supported by all of its servers"
     )]
     Nothing {
         /// The cluster's level.
@@ -35,8 +35,8 @@ pub enum Error {
     },
     /// It is not known whether all are able.
     #[error(
-        "{} did not answer: the level can be raised once it is known that all servers' programs know it. If one is gone for good, name it with \
-         --without",
+        "{} did not answer: the feature level can be raised only when all servers are known to support it. If a \
+         server is permanently lost, exclude it with --without",
         members.join(", ")
     )]
     Silent {
@@ -59,11 +59,12 @@ pub enum Error {
     },
     /// Too few have agreed, or others than those who are asked.
     #[error(
-        "{0}. Each of the others runs `fairpostctl upgrade approve` and sends you what it prints; name these files with --approval"
+        "{0}. Ask the other operators to run `fairpostctl upgrade approve` and send you the output; pass those files \
+         with --approval"
     )]
     Approvals(upgrade::Error),
     /// No member has done it.
-    #[error("no server has taken the upgrade: {0}")]
+    #[error("no server accepted the upgrade: {0}")]
     Refused(String),
     /// The operator's key is none of the cluster's.
     #[error(transparent)]
@@ -160,14 +161,15 @@ impl Report {
     /// For people.
     pub fn table(&self) -> String {
         let cell = |value: Option<u16>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
-        let head = ["MEMBER", "VERSION", "KNOWS LEVEL", "IS AT LEVEL"].map(str::to_owned);
+        let head = ["MEMBER", "VERSION", "SUPPORTS LEVEL", "ACTIVE LEVEL"].map(str::to_owned);
         let rows = self.members.iter().map(|member| {
             let version = member.version.clone().unwrap_or_else(|| "does not answer".into());
             [member.name.clone(), version, cell(member.known), cell(member.level)]
         });
         let next = match self.next(&[]) {
             Ok(next) => format!(
-                "All can go to level {next}: `fairpostctl upgrade finish`. There is no way back from it.\n"
+                "All servers support feature level {next}: activate it with `fairpostctl upgrade finish`. This can't \
+                 be undone.\n"
             ),
             Err(Error::Nothing { level }) => {
                 format!("The cluster is at level {level}: there is nothing to finish.\n")
@@ -200,7 +202,7 @@ pub async fn finish(
         other.map_err(|source| Error::File { file, source })?;
     }
     approved.agreed(cluster.view()).map_err(Error::Approvals)?;
-    let mut problem = "nobody answered".to_owned();
+    let mut problem = "no server answered".to_owned();
     for member in cluster.view().members() {
         let asked = async {
             let request = RaiseLevelRequest { upgrade: approved.to_bytes() };
@@ -235,7 +237,7 @@ mod tests {
     fn a_level_that_all_know_can_be_raised() {
         let (old, new) = (Some((1, 1)), Some((4, 1)));
         assert_eq!(report([new; 4]).next(&[]).unwrap(), Level::NEWEST);
-        assert!(report([new; 4]).table().contains("All can go to level 4"));
+        assert!(report([new; 4]).table().contains("All servers support feature level 4"));
         assert!(matches!(report([new, new, old, new]).next(&[]), Err(Error::Nothing { level: 1 })));
         assert!(matches!(report([Some((2, 2)); 4]).next(&[]), Err(Error::Nothing { level: 2 })));
 

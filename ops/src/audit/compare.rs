@@ -1,4 +1,4 @@
-//! Comparing logs: where they part, and who signed what no honest member signs.
+//! Compares logs to find where they diverge and who equivocated.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Finding an exchange that has tokens for two verdicts, in whatever epochs and files they are.
+//! Finds exchanges that have tokens for two verdicts, across all epochs and files.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Fetching all members' copies of every epoch.
+//! Fetches every member's copy of every epoch.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -266,8 +266,9 @@ async fn fetch_replicas(
             taken = overdue(ended.subscribe(), others, began, cluster.silence() + slowly) => {
                 let (now, taken) = (began.elapsed().as_secs(), taken.as_secs());
                 let reason =
-                    format!("it had no end after {now} s, and {others} others were done after {taken} s");
-                let advice = "with --keep the same command goes on from there".into();
+                    format!("the download had not finished after {now} s, while {others} other servers finished \
+                        within {taken} s");
+                let advice = "with --keep, rerunning the command resumes the download".into();
                 Err(Error::Broken { node: node.clone(), reason, advice })
             }
         };
@@ -324,7 +325,7 @@ async fn fetch_replica(
             Err(Error::Exists { path }) => {
                 if let Some((_, found)) = origin(&path).filter(|(_, found)| *found != epoch) {
                     let (expected, found) =
-                        (format!("one of epoch {epoch}"), format!("a log of epoch {found}"));
+                        (format!("a log of epoch {epoch}"), format!("a log of epoch {found}"));
                     return Err(Error::Other { path, expected, found });
                 }
             }
@@ -360,7 +361,10 @@ fn to_read(sources: Vec<Source>, faults: usize) -> (Vec<Source>, Vec<Missing>) {
     let (sources, made_up): (Vec<_>, Vec<_>) =
         sources.into_iter().partition(|source| length(source) <= longest);
     let made_up = made_up.into_iter().map(|source| {
-        let reason = format!("it has {} bytes, far more than others: it is not read", length(&source));
+        let reason = format!(
+            "its log has {} bytes, far more than the other servers' logs, and was skipped",
+            length(&source)
+        );
         Missing { node: source.name, reason }
     });
     (sources, made_up.collect())

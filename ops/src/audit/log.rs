@@ -1,4 +1,4 @@
-//! One log, entry by entry.
+//! Reads and verifies one log, entry by entry.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -148,7 +148,10 @@ fn verifier<'t>(
     place: usize,
 ) -> Result<Verifier<'t>, String> {
     if let Some(node) = source.node.as_ref().filter(|node| **node != header.node) {
-        return Err(format!("it is the log of {:?}, and {node}'s was asked for", header.node));
+        return Err(format!(
+            "the file contains the log of {:?}, but that of {node} was requested",
+            header.node
+        ));
     }
     Verifier::new(header, trust, place)
 }

@@ -1,36 +1,37 @@
-//! An audit of the whole cluster: all members' copies of every epoch, each verified, and all compared.
+//! Audits the whole cluster: verifies every member's copy of every epoch, and compares the copies.
 //!
 //! # Specification
 //!
-//! The logs of one epoch are read side by side, entry by entry. Each is verified as by `fairpostctl evidence verify`; and at each entry
+//! The logs of one epoch are read in lockstep. Each is verified as by `fairpostctl evidence verify`, and at each entry:
 //!
-//! - nodes must have the same leaves, size and root: where they **part**, that is shown, with who has which, and whose root a
-//!   quorum has signed. A log that begins later than others must go on from a root that one of them has; if none comes that far, it
-//!   stands **apart**, compared with nobody;
-//! - whoever signed two roots for one size, two leaves of one exchange in one round, or (all together) two tokens for one
-//!   exchange, is convicted by a proof of misconduct, which is verified before it is given out.
+//! - All logs must have the same leaves, size and root. Where they **diverge**, the report shows which server has which
+//!   version, and which root a quorum signed. A log that starts later than the others must continue from a root that
+//!   one of them has; if none is long enough, it is reported as **apart** and not compared.
+//! - Signing two roots for one size, two leaves for one exchange in one round, or (as a cluster) two tokens for one
+//!   exchange yields a proof of misconduct, which is verified before it is reported.
 //!
-//! Verdict records are verified one by one. Two tokens for one exchange are looked for across all epochs and files.
+//! Verdict records are verified one by one. The search for conflicting tokens covers all epochs and files.
 //!
-//! What nodes blame each other for is their word, and shown as such; only a proof convicts.
+//! Accusations between servers are reported as unverified claims; only a proof convicts.
 //!
 //! | exit | when |
 //! |---|---|
-//! | 0 | all logs hold and agree, up to the shortest |
+//! | 0 | all logs are valid and agree, up to the shortest |
 //! | 1 | a file can't be read |
-//! | 2 | so do those that could be had and compared, and some could not; or an epoch is missing or ends early; or all are of an earlier audit |
-//! | 4 | a log does not hold, nodes contradict each other, or somebody is convicted |
-//! | 75 | nobody answered |
+//! | 2 | some logs could not be fetched or compared, an epoch is missing or ends early, or none was freshly fetched |
+//! | 4 | a log is invalid, servers contradict each other, or misconduct is proven |
+//! | 75 | no server answered |
 //!
 //! # Relies on
 //!
-//! The disk: fetched logs lie there while they are read. In memory there are about 50 bytes for each leaf of each log of one epoch, and 40
-//! for each exchange with a token.
+//! Disk space for the fetched logs. Memory use is about 50 bytes per leaf of each log of one epoch, and 40 per exchange
+//! with a token.
 //!
 //! # Guarantees
 //!
-//! Whom some logs convict, they convict beside any others: what a liar writes into its own log hides nothing (`votes.rs`; test `no_log_hides_whom_others_convict`).
-//! A log takes time in proportion to its size, whatever is in it (test `many_leaves_for_one_exchange_hold_no_audit_up`).
+//! Adding logs never removes a conviction: a Byzantine server can't hide anything by what it writes into its own log
+//! (`votes.rs`; test `no_log_hides_whom_others_convict`). The time spent on a log is linear in its size, whatever it
+//! contains (test `many_leaves_for_one_exchange_hold_no_audit_up`).
 
 mod compare;
 mod decided;
@@ -100,7 +101,7 @@ pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Resul
             epoch if epoch <= known => groups.entry(epoch).or_default().push(source.clone()),
             epoch => {
                 let reason = format!(
-                    "{} was not verified, because the trust file knows views up to epoch {known}: get the newest \
+                    "{} was not verified, because the trust file only covers epochs up to {known}: get the newest \
                      trust file with `fairpostctl change fetch`, or from an operator",
                     source.name
                 );

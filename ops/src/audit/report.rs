@@ -1,4 +1,4 @@
-//! What came of an audit.
+//! The audit report.
 
 use fairpost_api::v1::Blames;
 use fairpost_proto::misconduct::Misconduct;
@@ -165,7 +165,7 @@ impl AuditedEpoch {
         let size = self.logs.iter().map(AuditedLog::size).max();
         let replaces_log = self.records.iter().any(|records| records.replaces_log);
         let gap = Extent { size, replaces_log, final_size: past.final_size }.gap(trust, self.epoch);
-        let reason = "the members have only a part of it".to_owned();
+        let reason = "the members have only part of this epoch's log".to_owned();
         gap.or(past.is_partial.then_some(Gap { epoch: self.epoch, reason }))
     }
 
@@ -224,7 +224,7 @@ impl Report {
     pub fn blame(&mut self, trust: &Trust, said: &[Said<Blames>], proofs: &[(String, Misconduct)]) {
         self.blames = Some(blame::Report::new(trust.view(), said).blames);
         for (node, proof) in proofs {
-            let found = format!("what {node} keeps");
+            let found = format!("the data stored on {node}");
             if let Some(convicted) = Convicted::of(trust, proof, &found) {
                 add(&mut self.convicted, convicted);
             }

@@ -1,4 +1,4 @@
-//! The report for people.
+//! Formats the audit report as text.
 
 use super::report::{AuditedEpoch, AuditedLog, Report, State};
 use crate::evidence::{findings_text, numbered};
@@ -24,7 +24,7 @@ pub fn table(report: &Report) -> String {
     }
     for blame in report.blames.iter().flatten() {
         text.push_str(&format!(
-            "\n{} blames {} for {}, {} times since {}: {}\n",
+            "\n{} accuses {} of {}, {} times since {}: {}\n",
             blame.node, blame.member, blame.kind, blame.count, blame.first, blame.subject
         ));
     }
@@ -40,12 +40,14 @@ pub fn table(report: &Report) -> String {
     let has_unproven = report.epochs().flat_map(|epoch| &epoch.logs).any(|log| unproven(log) > 0);
     text.push_str(&match report.state {
         State::Clean if has_unproven => {
-            format!("\nclean: all logs agree, and nothing in them is wrong ({scope})\n")
+            format!("\nclean: all logs agree, and no errors were found in them ({scope})\n")
         }
-        State::Clean => format!("\nclean: all logs hold and agree ({scope})\n"),
-        State::Incomplete => "\nincomplete: what could be had and compared holds and agrees\n".to_owned(),
+        State::Clean => format!("\nclean: all logs are valid and agree ({scope})\n"),
+        State::Incomplete => {
+            "\nincomplete: the logs that could be fetched and compared are valid and agree\n".to_owned()
+        }
         State::Invalid => "\nINVALID: see above\n".to_owned(),
-        State::Unreached => "\nnobody answered\n".to_owned(),
+        State::Unreached => "\nno server answered\n".to_owned(),
     });
     text
 }
@@ -94,23 +96,26 @@ fn epoch_text(epoch: &AuditedEpoch) -> String {
             text.push_str(&format!("\nlog of {}:{found}", log.name));
         }
         if let Some(problem) = &verification.problem {
-            text.push_str(&format!("\n{} was not read to its end: {problem}\n", log.name));
+            text.push_str(&format!("\n{} could not be read to the end: {problem}\n", log.name));
         }
         let unproven = unproven(log);
         if unproven > 0 {
             text.push_str(&format!(
-                "\nnothing signed in the log of {} speaks for {unproven} leaves\n",
+                "\nthe log of {} has {unproven} leaves that no signature covers\n",
                 log.name
             ));
         }
         if log.apart {
             let from = verification.log.as_ref().map_or(0, |log| log.from_size);
-            text.push_str(&format!("\n{} goes on from size {from}, and no other comes that far\n", log.name));
+            text.push_str(&format!(
+                "\nthe log of {} starts at size {from}, and no other log is long enough to compare it with\n",
+                log.name
+            ));
         }
     }
     for parting in &epoch.partings {
         let index = parting.index.map(|index| format!(", leaf {index}")).unwrap_or_default();
-        text.push_str(&format!("\nthe logs part at entry {}{index}:\n", parting.sequence));
+        text.push_str(&format!("\nthe logs diverge at entry {}{index}:\n", parting.sequence));
         for group in &parting.groups {
             let quorum = if group.quorum { "a quorum" } else { "no quorum" };
             text.push_str(&format!(
@@ -128,13 +133,13 @@ fn epoch_text(epoch: &AuditedEpoch) -> String {
     for log in &epoch.logs {
         if let Some(since) = &log.kept_since {
             text.push_str(&format!(
-                "\nthe log of {} was not fetched: it was in the folder already, since {since}\n",
+                "\nthe log of {} was not fetched again: it has been in the directory since {since}\n",
                 log.name
             ));
         }
     }
     for missing in &epoch.missing {
-        text.push_str(&format!("\nthe log of {} could not be had: {}\n", missing.node, missing.reason));
+        text.push_str(&format!("\nthe log of {} could not be fetched: {}\n", missing.node, missing.reason));
     }
     text
 }

@@ -1,4 +1,4 @@
-//! Given logs of one history or another, from some size to another, then this state.
+//! Tests of the audit's result for logs that agree, diverge or cover different ranges.
 
 use std::fs;
 use std::sync::mpsc;
@@ -163,8 +163,8 @@ fn it_is_not_said_to_hold_what_nothing_signed_speaks_for() {
     assert_eq!(report.state, State::Clean);
     let texts = [table(&report), crate::evidence::table(&report.newest.logs[0].verification)];
     for text in texts {
-        assert!(text.contains("speaks for 2 leaves"), "{text}");
-        assert!(!text.contains("all of it holds") && !text.contains("all logs hold"), "{text}");
+        assert!(text.contains("has 2 leaves that no signature covers"), "{text}");
+        assert!(!text.contains("the log is valid") && !text.contains("all logs are valid"), "{text}");
     }
 }
 

@@ -1,7 +1,7 @@
-//! What members voted for, to find two votes of which no honest member gives both.
+//! Indexes the members' votes to detect equivocation.
 //!
-//! Whoever made a log may have put into it whatever it likes. So a vote counts only if its signature holds, and only for the leaves that make the
-//! root of its ballot; and however many votes a log has, those of the others are kept beside them.
+//! A log's author controls its contents. A vote therefore counts only if its signature is valid, and only for the
+//! leaves that hash to its ballot's root. No number of votes in one log displaces those from the other logs.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;

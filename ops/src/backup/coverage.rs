@@ -1,4 +1,4 @@
-//! Which leaves of an epoch have their token and their votes in some part of a backup.
+//! Tracks which leaves of an epoch have their token and votes in some part of a backup.
 
 use fairpost_proto::evidence_log::Record;
 use fairpost_proto::ids::{Span, Timestamp};

@@ -1,4 +1,4 @@
-//! Adding files to what a backup has of one epoch. A file that has anything in it is never replaced.
+//! Downloads new files into one epoch of a backup. A non-empty file is never replaced.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

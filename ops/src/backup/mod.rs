@@ -1,4 +1,5 @@
-//! Backups of a cluster's evidence: saved from the servers that run, verified anywhere, and given to servers of a later epoch.
+//! Backups of a cluster's evidence: saved from running servers, verified offline, and restored to servers of a later
+//! epoch.
 //!
 //! # Specification
 //!
@@ -6,22 +7,22 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `EPOCH-FROM.evidence` | a part of its evidence log as [`evidence`] exports it, from the leaf of this index on |
-//! | `EPOCH.verdicts` | its verdicts that are not in the log, if there are any |
-//! | `EPOCH.json` | once it has ended: how much is saved of it |
+//! | `EPOCH-FROM.evidence` | part of the evidence log as [`evidence`] exports it, starting at leaf `FROM` |
+//! | `EPOCH.verdicts` | the verdicts that are not in the log, if any |
+//! | `EPOCH.json` | once the epoch has ended: how much of it is saved |
 //!
-//! A part begins at the first leaf that lacked its token or votes, so parts overlap, and the longest need not be the
-//! last. A name that is taken gets a number.
+//! A part starts at the first leaf that lacked its token or votes, so parts overlap, and the longest need not be the
+//! last. If a file name is in use, a number is appended.
 //!
-//! No secret is in it: neither keys nor shares, nor what a server has signed. So no server can be set back
-//! by it. [`restore`](restore()) merges its past epochs into a member's history.
+//! A backup contains no keys, no shares and no server's signing state, so restoring it can't roll a server back.
+//! [`restore`](restore()) merges its past epochs into a member's history.
 //!
 //! # Guarantees
 //!
-//! - What a part does not have to its end, or is of another log, is no part of it ([`verify`](verify()); test `a_backup_grows_by_what_is_new`).
-//! - A new directory has all epochs, or names those that it lacks (`a_new_backup_has_all_epochs`,
-//!   `lost_epochs_are_named`).
-//! - A save only adds files. One that is interrupted resumes next time ([`Saver`]).
+//! - A truncated part, or one from a different log, does not count as part of the backup ([`verify`](verify()); test
+//!   `a_backup_grows_by_what_is_new`).
+//! - A new backup has all epochs, or reports the missing ones (`a_new_backup_has_all_epochs`, `lost_epochs_are_named`).
+//! - Saving only adds files. An interrupted save resumes on the next run ([`Saver`]).
 
 mod coverage;
 mod download;
@@ -78,7 +79,7 @@ pub enum Error {
         problem: String,
     },
     /// The folder has no part.
-    #[error("{path} has no backup in it: `fairpostctl backup save` makes one")]
+    #[error("{path} contains no backup: create one with `fairpostctl backup save`")]
     Empty {
         /// The folder.
         path: PathBuf,
@@ -87,7 +88,10 @@ pub enum Error {
     #[error(transparent)]
     Trust(#[from] settings::Error),
     /// It is of another cluster.
-    #[error("{path} is of cluster {found}, and this is {expected}: each cluster needs a folder of its own")]
+    #[error(
+        "{path} is a backup of cluster {found}, but this cluster is {expected}: use a separate directory for each \
+        cluster"
+    )]
     OtherCluster {
         /// The backup's trust file.
         path: PathBuf,
@@ -101,7 +105,8 @@ pub enum Error {
     Export(#[from] evidence::Error),
     /// The server's log does not go on where the backup ends.
     #[error(
-        "the log of {node} does not go on where {path} ends: one of them is another one, or went back since. Save into a new folder, and run `fairpostctl audit`"
+        "the log of {node} does not continue from the end of {path}: the logs have diverged, or one was truncated. \
+         Save into a new directory, and run `fairpostctl audit`"
     )]
     OtherLog {
         /// The server.
@@ -110,21 +115,25 @@ pub enum Error {
         path: PathBuf,
     },
     /// Something in it does not hold.
-    #[error("the backup does not hold, and nothing was restored: {0}")]
+    #[error("the backup failed verification, and nothing was restored: {0}")]
     Invalid(String),
     /// The server is of the epoch that the backup is of.
     #[error(
-        "the backup has nothing from before epoch {epoch}, which this server is in. A member gets its own epoch from the others"
+        "the backup has nothing from before this server's current epoch, {epoch}. Only past epochs are restored: a \
+         member replicates the current one from its peers"
     )]
     Nothing {
         /// The server's epoch.
         epoch: u32,
     },
     /// The server's data can't be written.
-    #[error("{0}; a server that runs has to be stopped first")]
+    #[error("{0}; if the server is running, stop it first")]
     Store(#[from] store::Error),
     /// Root would write files that the server can't open.
-    #[error("{path} is not root's: run this as the server's user, with `runuser -u fairpost --` in front")]
+    #[error(
+        "{path} is not owned by root: run this command as the server's user, with the prefix `runuser -u fairpost \
+        --`"
+    )]
     OtherUser {
         /// The server's data folder.
         path: PathBuf,

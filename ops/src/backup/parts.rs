@@ -1,4 +1,4 @@
-//! The files of a backup.
+//! Lists the log files of a backup.
 
 use std::fs::{self, File};
 use std::io::BufReader;

@@ -129,7 +129,7 @@ impl Reader {
             if body != end(self.records, &self.digest) {
                 return Err(damaged(
                     &self.path,
-                    "its end does not match the number and digest of its records",
+                    "the file's trailer does not match the count and digest of its records",
                 ));
             }
             return match self.input.read(&mut [0]) {

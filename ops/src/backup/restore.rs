@@ -1,4 +1,4 @@
-//! Putting a backup into a member's history store, from where the other members fetch it.
+//! Restores a backup into a member's history store, from which the other members replicate it.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Saving what is new: which server is asked for which epoch, and whether the epoch is complete afterwards.
+//! Incremental backup: selects a server for each epoch, and checks that the epoch is complete afterwards.
 
 use std::fs::{DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -211,10 +211,12 @@ impl<'a> Saver<'a> {
             |(_, it): &(&Member, &Holding)| is_archived(it) || Some(it.log_size) >= files.size();
         let is_held = stored.iter().any(has_as_much) || !self.holders.running(epoch).is_empty();
         let lacks =
-            gap.map(|gap| gap.reason).or_else(|| is_held.then(|| "some of it may be missing".to_owned()));
+            gap.map(|gap| gap.reason).or_else(|| is_held.then(|| "the epoch may be incomplete".to_owned()));
         let details = if problems.is_empty() { problems } else { format!(" ({problems})") };
-        Ok(lacks
-            .map(|lacks| Gap { epoch, reason: format!("{lacks}, and no server gives all of it{details}") }))
+        Ok(lacks.map(|lacks| Gap {
+            epoch,
+            reason: format!("{lacks}, and no server has a complete copy{details}"),
+        }))
     }
 }
 

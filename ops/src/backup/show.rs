@@ -1,4 +1,4 @@
-//! Backups for people.
+//! Formats backup reports as text.
 
 use std::path::Path;
 
@@ -55,7 +55,7 @@ pub fn saved_lines(epoch: u32, saved: &Saved) -> String {
         text.push_str(&format!("epoch {epoch} is INCOMPLETE: {}\n", gap.reason));
     } else if new.is_empty() {
         text.push_str(&format!(
-            "nothing is new: all {size} leaves{} of epoch {epoch} are there\n",
+            "nothing is new: all {size} leaves{} of epoch {epoch} are already saved\n",
             and(*records)
         ));
     }
@@ -89,11 +89,11 @@ pub fn table(report: &Report) -> String {
         text.push_str(&format!("\nepoch {} is INCOMPLETE: {}", gap.epoch, gap.reason));
     }
     text.push_str(match (report.valid, report.complete) {
-        (true, true) => "\n\nall of it holds\n",
+        (true, true) => "\n\nthe backup is valid\n",
         (true, false) => {
             "\n\nincomplete: its files are valid, but epochs are missing. Run `fairpostctl backup save`\n"
         }
-        (false, _) => "\n\nit does NOT hold\n",
+        (false, _) => "\n\nthe backup is NOT valid\n",
     });
     text
 }

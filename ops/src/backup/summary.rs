@@ -1,5 +1,5 @@
-//! `EPOCH.json`: what a backup has of an epoch that has ended, so that a nightly run need not read it again. It is
-//! no evidence: without it the next run counts again.
+//! `EPOCH.json`: a cached summary of an ended epoch, so that a nightly backup need not reread it. It is not evidence:
+//! if it is missing, the next run recounts.
 
 use std::collections::BTreeMap;
 use std::fs;

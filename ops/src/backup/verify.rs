@@ -1,4 +1,4 @@
-//! Verifying a backup: each file by itself, that the parts continue one another, and that no epoch is missing.
+//! Verifies a backup: each file is valid, the parts are contiguous, and no epoch is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -97,8 +97,10 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
         let gap = Extent { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
         gaps.extend(gap.or_else(|| {
             let (found, saved) = (epoch.records, summary.saved.records);
-            (found < saved)
-                .then(|| Gap { epoch: number, reason: format!("it has {found} of {saved} verdict records") })
+            (found < saved).then(|| Gap {
+                epoch: number,
+                reason: format!("the backup has only {found} of {saved} verdict records"),
+            })
         }));
         if !epoch.parts.is_empty() {
             epochs.push(epoch);
@@ -125,11 +127,11 @@ fn verify_log(
         let continues = starts.get(&from).is_some_and(|logs| logs.contains(&part.header.log));
         let gap = match &longest {
             _ if from == 0 || continues => None,
-            None => Some(format!("it begins with leaf {from}, and what comes before it is missing")),
+            None => Some(format!("the file starts at leaf {from}, and the earlier leaves are missing")),
             Some(before) if epoch.size < from => {
-                Some(format!("leaves {} to {from} are missing between {before} and this", epoch.size))
+                Some(format!("leaves {} to {from} are missing between {before} and this file", epoch.size))
             }
-            Some(before) => Some(format!("it goes on with another log than {before}")),
+            Some(before) => Some(format!("the file does not continue the log in {before}")),
         };
         let mut observe = |log: &Frontier| {
             if let Some(logs) = starts.get_mut(&log.size()).filter(|logs| !logs.contains(log)) {

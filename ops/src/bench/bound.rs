@@ -1,31 +1,31 @@
-//! The cryptographic bound: how long the operations take that no implementation of the protocol could leave out, and how
-//! many exchanges they alone would allow.
+//! The cryptographic bound: the cost of the operations that any implementation of the protocol needs, and the
+//! throughput that they alone would allow.
 //!
 //! # Specification
 //!
-//! Per exchange, over all `n` servers, with entries of `b` exchanges (as measured in the run):
+//! Per exchange, over all `n` servers, with `b` exchanges per log entry (as measured in the run):
 //!
 //! | operation | how often | why |
 //! |---|---|---|
-//! | check of NRO and of NRR | `n` each | each server judges for itself |
-//! | check of a request | 1, and 1 for the proof | by the contact |
-//! | check of a certificate | `n` × certificates / exchanges | once each, by a server that remembers |
-//! | signature on an entry | 1 / `b` | by the leader |
-//! | check of an entry's signature | (`n` − 1) / `b` | by all others |
-//! | signature on a vote | `n` / `b` | by each server |
-//! | check of a vote | `n` (`q` − 1) / `b` | a certificate takes `q` votes; its own vote a server need not check |
-//! | share | `q` | as many as make a token |
-//! | combination | 1 | by the contact; the mean over sets of members |
-//! | check of a token | 1 | by the contact, its part of a batch as large as those of the run |
+//! | verify NRO and NRR | `n` each | each server validates independently |
+//! | verify a request | 1, and 1 for the proof | by the contact |
+//! | verify a certificate | `n` × certificates / exchanges | once per server, then cached |
+//! | sign an entry | 1 / `b` | by the leader |
+//! | verify an entry's signature | (`n` − 1) / `b` | by all followers |
+//! | sign a vote | `n` / `b` | by each server |
+//! | verify a vote | `n` (`q` − 1) / `b` | a quorum certificate has `q` votes, one of them the server's own |
+//! | signature share | `q` | the threshold for a token |
+//! | combine shares | 1 | by the contact; the mean over sets of members |
+//! | verify a token | 1 | by the contact, amortized over a batch of the run's size |
 //!
-//! Each is measured here, before and after the load, on objects of the run's sizes, by all processors at once: they may share
-//! cores, caches and a budget of power, and then each takes longer than it would alone. The median counts. The **bound** is the
-//! number of processors over the sum. Hashing, parsing, networking and disks are not in it: it can't be reached, only approached.
+//! Each operation is measured before and after the load, on inputs of the run's sizes, and on all processors at once,
+//! because they may share cores, caches and a power budget. The median is used. The **bound** is the number of
+//! processors divided by the sum. It excludes hashing, parsing, networking and disks, so it can only be approached.
 //!
-//! The **unavoidable time** of one exchange alone in the cluster is what has to happen one after the other: three
-//! syncs (entry, ballot, certificate), the signatures on the way of a receipt (three checks by the contact, three and a signed
-//! vote by another server, `q` − 1 votes), one share, one combination, one check of the token by itself. For this each
-//! operation is measured on one thread, with the other processors at rest.
+//! The **unavoidable time** is the critical path of one exchange in an idle cluster: three fsyncs (entry, ballot,
+//! quorum certificate), the signature operations for a receipt (three verifications by the contact, three and a signed
+//! vote by another server, `q` − 1 votes), one share, one combination and one unbatched token verification. For this,
+//! each operation is measured on one thread with the other processors idle.
 
 use std::hint::black_box;
 use std::panic::resume_unwind;
@@ -59,7 +59,7 @@ pub(super) const MOST_TOKENS: usize = 128;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No exchange was prepared.
-    #[error("there is no exchange to measure with")]
+    #[error("no prepared exchange is available for the measurement")]
     Nothing,
     /// A signed object does not hold.
     #[error(transparent)]
@@ -68,7 +68,7 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] fairpost::identity::Error),
     /// Good tokens do not verify together.
-    #[error("good tokens do not verify together")]
+    #[error("valid tokens failed batch verification")]
     Tokens,
     /// No key can be dealt.
     #[error(transparent)]

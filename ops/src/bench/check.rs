@@ -1,4 +1,4 @@
-//! After the clock has stopped: every token is verified, and a sample of proofs with the mails that their tokens open.
+//! Verification after a run: every token, and a sample of proofs with the mails that their tokens decrypt.
 
 use std::io::Cursor;
 
@@ -40,7 +40,9 @@ pub enum Error {
         source: vote::Error,
     },
     /// A proof convinces, and is of something else.
-    #[error("the proof of exchange {exchange} is for {found}, with its content {opening:?}")]
+    #[error(
+        "the proof of exchange {exchange} has the unexpected verdict {found} or content check result {opening:?}"
+    )]
     Other {
         /// The exchange.
         exchange: ExchangeId,

@@ -1,4 +1,4 @@
-//! How long a synced write takes on the nodes' disk.
+//! Measures fsync latency on the servers' disk.
 
 use std::fs::File;
 use std::io::{self, Write as _};

@@ -1,9 +1,8 @@
-//! Clients in a closed loop: each asks for its next exchange as soon as it has all of the last one.
+//! Closed-loop load: each client starts its next exchange as soon as the last one completes. See [`open`] for an open
+//! loop.
 //!
-//! Or an open loop ([`open`]).
-//!
-//! They share a machine with the nodes, so they do as little as they can: all on one thread, over few connections. Only the
-//! request is signed while the clock runs, because it has to be signed within minutes of its use.
+//! The clients share a machine with the servers, so they do as little as possible: one thread and few connections. Only
+//! the request is signed during the measurement, because its signature is valid for just a few minutes.
 
 mod open;
 
@@ -210,7 +209,7 @@ impl Nodes {
         turn: &mut usize,
     ) -> Result<(), Error> {
         if self.proof(work, sender, exchange, turn).await?.token != done.token {
-            return Err(self.fault(*turn, Method::Proof, exchange, "its token is another one".into()));
+            return Err(self.fault(*turn, Method::Proof, exchange, "it returned a different token".into()));
         }
         let redeemed = std::mem::replace(&mut done.at, Instant::now());
         done.proof = Some(done.at - redeemed);
@@ -235,9 +234,12 @@ impl Nodes {
     fn token(&self, turn: usize, exchange: &Prepared, answer: Outcome) -> Result<Vec<u8>, Error> {
         match answer.state() {
             State::Released => Ok(answer.token),
-            other => {
-                Err(self.fault(turn, Method::Redeem, exchange, format!("it says {}", other.as_str_name())))
-            }
+            other => Err(self.fault(
+                turn,
+                Method::Redeem,
+                exchange,
+                format!("it returned {}", other.as_str_name()),
+            )),
         }
     }
 

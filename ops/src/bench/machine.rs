@@ -1,4 +1,4 @@
-//! Whether anybody else uses this machine's processors: then what was measured says little.
+//! Measures CPU use by other processes, which makes the results unreliable.
 
 /// What the processors have done since the machine started, in ticks of any length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

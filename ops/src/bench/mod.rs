@@ -1,24 +1,23 @@
-//! How fast a running cluster is, and how fast its cryptography would let it be.
+//! Benchmarks a running cluster, and compares it with the bound that its cryptography sets.
 //!
 //! # Specification
 //!
-//! A full exchange is: the recipient hands in a receipt and gets the token; then the sender asks the same node for the proof.
-//! Everything that can be signed beforehand is. `clients` of them go on at any time, each in a closed loop, each going
-//! round the nodes. With a `rate`, receipts arrive in an open loop instead.
+//! In a full exchange the recipient submits a receipt and gets the token; then the sender requests the proof from the
+//! same server. Everything that can be signed in advance is. `clients` exchanges run concurrently, each in a closed
+//! loop and round-robin over the servers. With a `rate`, receipts arrive in an open loop instead.
 //!
-//! 1. Some exchanges are prepared, and single operations and the disk are measured (`bound`).
-//! 2. The load runs; once it is warm, the clock starts, and stops after the time asked for. What was answered while it ran
-//!    counts.
-//! 3. If the exchanges ran out before that, their rate tells how many it takes: so many are prepared, and the load runs anew.
-//! 4. Single operations and the disk are measured again.
-//! 5. Every token is verified, and a sample of proofs, with the mails that their tokens open. If one does not hold, there is
+//! 1. Prepare some exchanges, and measure the individual operations and the disk (`bound`).
+//! 2. Run the load. After the warm-up, count the exchanges that complete within the requested time.
+//! 3. If the prepared exchanges run out, estimate from their rate how many are needed, prepare those, and run again.
+//! 4. Measure the individual operations and the disk again.
+//! 5. Verify every token, and a sample of proofs with the mails that their tokens decrypt. If one is invalid, there is
 //!    no report.
 //!
 //! # Relies on
 //!
-//! - Nobody else uses cluster and machine.
-//! - For the bound and for processor times: all nodes are on this machine, or on machines like it.
-//! - For what others used of the processors: all nodes are on this machine.
+//! - Nothing else uses the cluster or the machine.
+//! - For the bound and CPU times: all servers are on this machine, or on similar ones.
+//! - For the CPU use of other processes: all servers are on this machine.
 
 mod bound;
 mod check;
@@ -74,7 +73,7 @@ pub enum Error {
     #[error(transparent)]
     Stranger(#[from] Stranger),
     /// A member is not there.
-    #[error("{name} is not reached: {problem}; the bench wants all members")]
+    #[error("{name} is unreachable: {problem}; the benchmark requires all members")]
     Unreached {
         /// The member.
         name: String,
@@ -82,7 +81,7 @@ pub enum Error {
         problem: String,
     },
     /// A member is not ready.
-    #[error("{name} is not ready: {problem}; the bench wants all members")]
+    #[error("{name} is not ready: {problem}; the benchmark requires all members")]
     NotReady {
         /// The member.
         name: String,
@@ -108,13 +107,13 @@ pub enum Error {
     #[error(transparent)]
     Disk(#[from] disk::Error),
     /// What the nodes gave does not hold.
-    #[error("what the cluster gave does not hold: {0}")]
+    #[error("a response from the cluster failed verification: {0}")]
     Check(#[from] check::Error),
     /// Nothing was measured.
     #[error("no exchange was answered within {0:?}; give it more time")]
     Nothing(Duration),
     /// The runtime does not start, or a task of it ended early.
-    #[error("the runtime: {0}")]
+    #[error("can't start the async runtime: {0}")]
     Runtime(String),
 }
 

@@ -1,4 +1,4 @@
-//! Percentiles: of latencies, and of the histograms in a node's metrics.
+//! Percentiles of latencies, and of the histograms in a server's metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -14,7 +14,9 @@ const DAYS: u32 = 30;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The CA does not issue.
-    #[error("{0}; the bench needs the key of a CA that the cluster believes: give its folder with --ca")]
+    #[error(
+        "{0}; the benchmark needs the key of a CA that the cluster trusts: specify its directory with --ca"
+    )]
     Ca(#[from] ca::Error),
     /// A certificate does not suit.
     #[error(transparent)]

@@ -1,8 +1,8 @@
-//! Mails sealed and signed before the clock starts: terms, NRO and NRR of each exchange.
+//! Prepares exchanges before the measurement starts: the terms, NRO and NRR of each.
 //!
-//! A cluster never sees a mail, only what is signed about it. So most exchanges have terms and an NRO over a digest that is
-//! drawn at random: sealing a mail costs the sender as much as the cluster spends on the exchange, and would
-//! prove nothing. One exchange in [`SAMPLE`] has a real mail, which the token must open afterwards.
+//! A cluster never sees a mail, only signed statements about it. Most exchanges therefore use a random digest: sealing
+//! a mail costs the sender as much as the cluster spends on the exchange, and would prove nothing. One exchange in
+//! [`SAMPLE`] has a real mail, which the token must decrypt afterwards.
 
 use std::io::Cursor;
 use std::sync::atomic::{AtomicUsize, Ordering};

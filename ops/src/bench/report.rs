@@ -1,4 +1,4 @@
-//! What a run has found. Serialised, this is the JSON form: see docs/json.md.
+//! The benchmark report. Its JSON format is described in docs/json.md.
 
 use serde::Serialize;
 

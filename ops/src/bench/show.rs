@@ -1,4 +1,4 @@
-//! A report for people.
+//! Formats the benchmark report as text.
 
 use std::fmt::Write as _;
 
@@ -17,16 +17,16 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     let (entry, tokens) = (report.batch, report.token_batch);
     match report.open_loop {
         Some(OpenLoop { rate, shed, failed }) => {
-            write!(text, "{rate} offered a second, {shed} shed, {failed} failed, ")?
+            write!(text, "{rate} offered per second, {shed} shed, {failed} failed, ")?
         }
         None => write!(text, "{clients} clients, ")?,
     }
     write!(text, "{seconds:.1} s, {exchanges} exchanges; ")?;
-    writeln!(text, "{entry:.1} in an entry, {tokens:.1} tokens checked together")?;
+    writeln!(text, "{entry:.1} per log entry, {tokens:.1} tokens verified per batch")?;
     if report.calls_again > 0 {
         writeln!(
             text,
-            "{} calls had to be made again: the cluster had no room or no quorum",
+            "{} calls were retried: the cluster was overloaded or had no quorum",
             report.calls_again
         )?;
     }
@@ -38,7 +38,7 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     writeln!(
         text,
         "\n{:<44} {:>9} {:>9} {:>9} {:>9} {:>9}",
-        "CLIENTS SEE (ms)", "mean", "p50", "p90", "p99", "max"
+        "CLIENT LATENCY (ms)", "mean", "p50", "p90", "p99", "max"
     )?;
     let mut row = |name: &str, latency: &Latency| {
         let Latency { mean, p50, p90, p99, max, .. } = latency;
@@ -51,7 +51,7 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
         row("proof", latency)?;
     }
 
-    writeln!(text, "\n{:<44} {:>9} {:>9} {:>9} {:>9}", "NODES MEASURE (ms)", "count", "mean", "p50", "p99")?;
+    writeln!(text, "\n{:<44} {:>9} {:>9} {:>9} {:>9}", "SERVER LATENCY (ms)", "count", "mean", "p50", "p99")?;
     for stage in &report.stages {
         let name = stage.stage.trim_start_matches("fairpost_");
         let (mean, p50, p99) = (stage.mean * 1e3, stage.p50 * 1e3, stage.p99 * 1e3);
@@ -66,18 +66,14 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     writeln!(text, "{:<44} {:>29.1}", "an exchange", report.bound.seconds_per_exchange * 1e6)?;
 
     if let Some(unavoidable) = &report.unavoidable {
-        writeln!(
-            text,
-            "\n{:<44} {:>9} {:>9} {:>9}",
-            "ONE EXCHANGE WAITS FOR (µs)", "once", "times", "together"
-        )?;
+        writeln!(text, "\n{:<44} {:>9} {:>9} {:>9}", "CRITICAL PATH (µs)", "once", "times", "together")?;
         for part in &unavoidable.parts {
             let (once, together) = (part.seconds * 1e6, part.seconds_together * 1e6);
             writeln!(text, "{:<44} {once:>9.1} {:>9.2} {together:>9.1}", part.part, part.times)?;
         }
         let ratio = unavoidable.latency_ratio;
         writeln!(text, "{:<44} {:>29.1}", "all of it", unavoidable.seconds * 1e6)?;
-        writeln!(text, "the median exchange took {ratio:.2} times that")?;
+        writeln!(text, "the median exchange took {ratio:.2} times as long as the critical path")?;
     }
 
     writeln!(
@@ -97,13 +93,16 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     writeln!(text, "{:<12} {:<10} {each:>18.3} {:>10.1} {memory:>12}", "this bench", "", each * rate / 10.0)?;
     if let Some(others) = report.others_cpu {
         let cores = report.bound.cores;
-        let advice =
-            if others > cores as f64 / 10.0 { "; what was measured says little: measure alone" } else { "" };
-        writeln!(text, "\nanything else used {others:.2} of {cores} processors of this machine{advice}")?;
+        let advice = if others > cores as f64 / 10.0 {
+            "; the results are unreliable: rerun on an idle machine"
+        } else {
+            ""
+        };
+        writeln!(text, "\nother processes used {others:.2} of this machine's {cores} cores{advice}")?;
     }
     writeln!(
         text,
-        "\n{} tokens and {} proofs with their mails were verified afterwards.",
+        "\n{} tokens, and {} proofs with their mails, were verified after the run.",
         report.checked.tokens, report.checked.proofs
     )
 }

@@ -1,4 +1,4 @@
-//! From what was seen in a run to the report.
+//! Aggregates a run's measurements into the report.
 
 use std::time::{Duration, Instant};
 

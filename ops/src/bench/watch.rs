@@ -1,4 +1,4 @@
-//! Looks at the nodes while they work: what they have used, what they have measured.
+//! Samples the servers' resource use and metrics during a run.
 
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ pub enum Error {
     #[error(transparent)]
     Operator(#[from] operator::Error),
     /// It did not answer.
-    #[error("{name} does not tell how it is: {problem}")]
+    #[error("can't get the status of {name}: {problem}")]
     Silent {
         /// The member.
         name: String,

@@ -1,4 +1,4 @@
-//! The reports for people.
+//! Formats the blame and refusal reports as text.
 
 use fairpost_api::v1::BlameKind;
 
@@ -7,7 +7,7 @@ use crate::table;
 
 /// Whom the nodes blame, as a table.
 pub fn table(report: &Report) -> String {
-    let head = ["NODE", "BLAMES", "FOR", "COUNT", "FIRST", "LAST", "PROOF", "THE FIRST WAS ABOUT"];
+    let head = ["NODE", "BLAMES", "FOR", "COUNT", "FIRST", "LAST", "PROOF", "FIRST SUBJECT"];
     let mut rows = vec![head.map(str::to_owned)];
     rows.extend(report.blames.iter().map(|blame| {
         [
@@ -21,7 +21,8 @@ pub fn table(report: &Report) -> String {
             blame.subject.clone(),
         ]
     }));
-    let mut text = if report.blames.is_empty() { "nobody is blamed\n".to_owned() } else { table::text(rows) };
+    let mut text =
+        if report.blames.is_empty() { "no member is blamed\n".to_owned() } else { table::text(rows) };
     for cleared in &report.cleared {
         text.push_str(&format!(
             "{} cleared {} at {} (operator {})\n",
@@ -47,7 +48,7 @@ pub fn refusals_table(report: &Refusals) -> String {
         ]
     }));
     let text = if report.refusals.is_empty() {
-        "nothing was refused lately\n".to_owned()
+        "no server has refused to sign recently\n".to_owned()
     } else {
         table::text(rows)
     };
@@ -59,8 +60,8 @@ pub fn cleared(member: &str, said: &[Said<u64>]) -> String {
     let mut text = String::new();
     for (node, answer) in said {
         text.push_str(&match answer {
-            Ok(0) => format!("{node}: {member} was blamed for nothing\n"),
-            Ok(records) => format!("{node}: {member} is cleared of {records} kinds of blame\n"),
+            Ok(0) => format!("{node}: no blame was recorded against {member}\n"),
+            Ok(records) => format!("{node}: cleared {records} kinds of blame against {member}\n"),
             Err(error) => format!("{node}: not cleared: {error}\n"),
         });
     }

@@ -1,4 +1,4 @@
-//! Given the nodes' answers, then these reports.
+//! Tests of the reports that given server responses produce.
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{Blame as BlameMessage, BlameKind, Clearing as ClearingMessage};
@@ -150,7 +150,7 @@ fn what_a_node_says_is_shown_as_its_word_and_steers_no_terminal() {
     assert_eq!(json["unreached"][0]["node"], "n2");
     let text = table(&report);
     assert!(!text.contains('\u{1b}') && text.contains("n2 does not answer: connection refused"), "{text}");
-    assert!(table(&Report::new(trust.view(), &said(vec![]))).starts_with("nobody is blamed\n"));
+    assert!(table(&Report::new(trust.view(), &said(vec![]))).starts_with("no member is blamed\n"));
 }
 
 #[test]
@@ -180,5 +180,8 @@ fn what_came_of_clearing_is_told_for_each_node() {
     let said = vec![("n1".into(), Ok(2)), ("n2".into(), Ok(0)), ("n3".into(), Err("gone".into()))];
     let text = cleared("n4", &said);
     assert_eq!(text.lines().count(), 3);
-    assert!(text.contains("n1: n4 is cleared of 2") && text.contains("n3: not cleared: gone"), "{text}");
+    assert!(
+        text.contains("n1: cleared 2 kinds of blame against n4") && text.contains("n3: not cleared: gone"),
+        "{text}"
+    );
 }

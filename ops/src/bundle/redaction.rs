@@ -1,4 +1,4 @@
-//! What must not get out of a machine, replaced wherever it stands in a text.
+//! Redacts secrets and mail addresses from text.
 
 use std::fs::File;
 use std::io::{self, Read as _};

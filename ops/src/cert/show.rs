@@ -1,7 +1,7 @@
-//! A server's TLS certificate, for clients of other makes to pin.
+//! Fetches a server's TLS certificate, for third-party clients to pin.
 //!
-//! Its names and dates say nothing: what counts is that the identity key which the trust file has for the member vouches for the
-//! certificate's key. A library that can't check that takes the certificate as its only root, once it was checked here.
+//! Its names and dates prove nothing: what matters is that the member's identity key, as listed in the trust file, has
+//! signed the certificate's key. A library that can't check this uses the certificate, verified here, as its only root.
 
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -50,7 +50,7 @@ pub enum ShowError {
         problem: String,
     },
     /// Who answers is not the member, or there is no TLS.
-    #[error("what answers at {address} does not show a certificate of {name}: {problem}")]
+    #[error("the server at {address} did not present a certificate of {name}: {problem}")]
     Other {
         /// The member.
         name: String,
@@ -64,7 +64,7 @@ pub enum ShowError {
     Settings(#[from] settings::Error),
     /// The member's identity does not vouch for the certificate in the file.
     #[error(
-        "{path}: the certificate in it is not of {name}: {source}. Make a new one: fairpostctl cert renew"
+        "{path}: the certificate does not belong to {name}: {source}. Create a new one: fairpostctl cert renew"
     )]
     Binding {
         /// The file.
@@ -148,7 +148,7 @@ fn shake_hands(target: &Target, config: Arc<ClientConfig>, patience: Duration) -
 }
 
 fn connect(target: &Target, patience: Duration) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "its name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "its host name does not resolve");
     for address in (target.host(), target.port()).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, patience) {
             Ok(socket) => return Ok(socket),

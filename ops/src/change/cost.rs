@@ -1,4 +1,4 @@
-//! What a change will cost, for `change apply --dry-run`.
+//! Estimates the cost of a reconfiguration, for `change apply --dry-run`.
 
 use fairpost_api::v1::NodeStatus;
 use fairpost_proto::change::Change;
@@ -55,12 +55,14 @@ fn lines(Size { current, earlier, members, newcomers, has_closings }: &Size) -> 
     let all = current.saturating_add(*earlier);
     let megabytes = |count: u64, each: u64| count.saturating_mul(each).div_ceil(1_000_000);
     let mut lines = vec![if *has_closings {
-        "cost: new mails don't wait; open mails wait for up to about a second, however many are stored"
+        "cost: new mails are not delayed; pending mails are delayed by up to about a second, regardless of how many \
+         are stored"
             .to_owned()
     } else {
         format!(
-            "cost: new mails don't wait; open mails wait while each member writes and downloads claims of {all} \
-             exchanges, {} MB. To avoid that, run `fairpostctl upgrade finish` first, and propose the change again",
+            "cost: new mails are not delayed; pending mails are delayed while each member writes and downloads the \
+             state of {all} exchanges, {} MB. To avoid that, run `fairpostctl upgrade finish` first, and propose the \
+             change again",
             megabytes(all, ID_BYTES * (members + 1))
         )
     }];
@@ -89,8 +91,8 @@ mod tests {
             Size { current: 400_000, earlier: 600_000, members: 4, newcomers, has_closings }
         };
         let [claims, closings] = [false, true].map(|has_closings| lines(&size(has_closings)).join("\n"));
-        assert!(claims.contains("claims of 1000000 exchanges, 160 MB") && claims.contains("upgrade finish"));
-        assert!(closings.contains("however many are stored") && !closings.contains("claims"));
+        assert!(claims.contains("state of 1000000 exchanges, 160 MB") && claims.contains("upgrade finish"));
+        assert!(closings.contains("regardless of how many are stored") && !closings.contains("the state of"));
         assert!(closings.contains("400000 verdicts, which takes about 640 MB"), "{closings}");
         assert!(closings.contains("n5 fetches all 1000000 verdicts, about 1600 MB"), "{closings}");
     }

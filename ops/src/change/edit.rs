@@ -1,4 +1,4 @@
-//! What is to be otherwise after a change, said by what is different.
+//! Builds a change from edits to the current configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -140,5 +140,9 @@ async fn next_card(operator: &Operator, member: &Member) -> Result<Member, Error
     let card = card.map_err(|status| silent(explain(&status)))?.into_inner().card;
     let next = node_card::check(&card).map_err(|error| silent(error.to_string()))?;
     // It speaks for itself alone.
-    if next.identity == member.identity { Ok(next) } else { Err(silent("it gives another's card".into())) }
+    if next.identity == member.identity {
+        Ok(next)
+    } else {
+        Err(silent("it returned the card of a different server".into()))
+    }
 }

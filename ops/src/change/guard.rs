@@ -1,4 +1,4 @@
-//! Whether a change would leave the history with too few members.
+//! Checks whether a reconfiguration would leave too few replicas of the past epochs.
 
 use std::time::Instant;
 
@@ -6,7 +6,8 @@ use fairpost_node::telemetry::assess::{Kind, Report};
 use fairpost_proto::proposal::Proposal;
 use fairpost_proto::view::View;
 
-use super::apply::{CONNECT, Error, PAUSE, Plan};
+use super::apply::{Error, Plan};
+use super::servers::{CONNECT, PAUSE};
 use crate::cluster::Cluster;
 use crate::operator::Operator;
 use crate::status;
@@ -19,7 +20,9 @@ pub(super) async fn objection(plan: &Plan<'_>, operator: &Operator) -> Option<St
     }
     let cluster = Cluster { trust: plan.trust.clone(), operator: operator.clone(), patience: CONNECT };
     match status::survey(&cluster).await {
-        Ok(report) if report.history.is_empty() => Some("no member says who holds the history".into()),
+        Ok(report) if report.history.is_empty() => {
+            Some("no member reports which members store the past epochs".into())
+        }
         Ok(report) => judge(plan.trust.view(), change.next(), &report),
         Err(stranger) => Some(stranger.to_string()),
     }
@@ -61,12 +64,13 @@ fn judge(view: &View, next: &Proposal, report: &Report) -> Option<String> {
     let is_loss_certain = is_loss_acknowledged || leaving.iter().all(|node| node.reached);
     let needed = view.quorum().q().min(next.quorum().q());
     let unfinished = report.earlier_epochs.iter().find(|earlier| !earlier.is_handed_over);
-    let unfinished =
-        unfinished.map(|earlier| format!("epoch {} has not handed over its open mails", earlier.epoch));
+    let unfinished = unfinished.map(|earlier| {
+        format!("epoch {} has not yet transferred its pending mails to the next epoch", earlier.epoch)
+    });
     let scarce = report.history.iter().filter(|past| !(past.is_lost && is_loss_certain)).find_map(|past| {
         let held = past.holders.iter().filter(|name| stays(name)).count();
         (held < needed).then(|| {
-            format!("{held} of the members that stay hold epoch {}, and {needed} have to", past.epoch)
+            format!("only {held} of the remaining members store the history of epoch {}, but {needed} are required", past.epoch)
         })
     });
     unfinished

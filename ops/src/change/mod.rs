@@ -1,10 +1,14 @@
-//! Changes of a cluster, as operators make, approve and apply them: other servers, other rules, or new shares for the same ones.
+//! Reconfiguration: creating, approving and applying changes to the members, parameters or key shares.
 
 mod apply;
 mod cost;
+mod dry_run;
 mod edit;
 mod guard;
+mod resharing;
+mod servers;
 mod summary;
+mod view_signing;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,9 +21,11 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::trust::Trust;
 
-pub use self::apply::{Applied, Error as ApplyError, Plan, apply, cancel, check, end_request, make_shares};
+pub use self::apply::{Applied, Error as ApplyError, Plan, apply, cancel, make_shares};
+pub use self::dry_run::check;
 pub use self::edit::{Edit, Numbers, edit};
 pub use self::summary::Summary;
+pub use self::view_signing::end_request;
 use crate::node::read_card;
 use crate::proposal::{self, read_anchors, read_public_key};
 
@@ -35,7 +41,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// A file is no change.
-    #[error("{path}: expected a change: {problem}")]
+    #[error("{path}: expected a change file: {problem}")]
     File {
         /// The file.
         path: PathBuf,
@@ -43,7 +49,7 @@ pub enum Error {
         problem: String,
     },
     /// There is no such member.
-    #[error("{name} is no member; there are {members}")]
+    #[error("{name} is not a member; the members are {members}")]
     NoMember {
         /// The name that was given.
         name: String,
@@ -51,20 +57,20 @@ pub enum Error {
         members: String,
     },
     /// There is no such operator.
-    #[error("{key} is no operator of this cluster")]
+    #[error("{key} is not an operator of this cluster")]
     NoOperator {
         /// The id that was given.
         key: String,
     },
     /// There is no such authority.
-    #[error("{path} is of no authority of this cluster")]
+    #[error("{path} is not the certificate of a CA that this cluster trusts")]
     NoAuthority {
         /// The file that was given.
         path: PathBuf,
     },
     /// A member does not say where its next server will be.
     #[error(
-        "{name} has to give its card for the next epoch, and does not: {problem}. Start it, or replace it first"
+        "can't get the server card of {name} for the next epoch: {problem}. Start that server, or replace it first"
     )]
     NoCard {
         /// The member.
@@ -163,7 +169,7 @@ pub fn approve(path: &Path, trust: &Trust, operator: &SigningKey) -> Result<Appr
 /// If they are of different ones.
 pub fn merge(paths: &[PathBuf]) -> Result<ApprovedChange, Error> {
     let mut copies = paths.iter().map(|path| read(path));
-    let nothing = || Error::File { path: PathBuf::new(), problem: "none was given".into() };
+    let nothing = || Error::File { path: PathBuf::new(), problem: "no file was specified".into() };
     let mut merged = copies.next().ok_or_else(nothing)??;
     for copy in copies {
         merged.merge(copy?)?;

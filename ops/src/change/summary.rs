@@ -1,4 +1,4 @@
-//! What a change says, for whoever is to approve it.
+//! Summarizes a change for the operators who approve it.
 
 mod differences;
 
@@ -136,19 +136,20 @@ impl Summary {
             line(
                 "loss",
                 format!(
-                    "what was sealed until {frozen} and has no verdict never gets one. No server of epoch {before} may run again"
+                    "mails sealed up to {frozen} that have no verdict will never get one. No server of epoch {before} \
+                     may run again"
                 ),
             );
         }
         let (quorum, all, faults) = (self.quorum, self.members.len(), self.faults);
-        line("quorum", format!("{quorum} of {all} decide; {faults} may be compromised"));
+        line("quorum", format!("quorum {quorum} of {all}; {faults} may be compromised"));
         for (what, members) in [("member", &self.members), ("leaves", &self.leaves)] {
             for Member { name, address, identity, is_new } in members {
                 line(what, format!("{name:<12}{address:<28}{identity}{}", mark(*is_new)));
             }
         }
         let there = self.approvals.iter().filter(|approval| approval.approved).count();
-        line("approvals", format!("{there} of {} that it takes", self.approvals_needed));
+        line("approvals", format!("{there} of {} required", self.approvals_needed));
         for Approval { operator, approved } in &self.approvals {
             line("approves", format!("{operator}{}", if *approved { "  has approved" } else { "" }));
         }
@@ -162,7 +163,10 @@ impl Summary {
             line("differs", difference.line());
         }
         if self.differences.is_empty() {
-            line("differs", "no difference from the present view: only the shares are new".to_owned());
+            line(
+                "differs",
+                "no difference from the current configuration: only the key shares are refreshed".to_owned(),
+            );
         }
         text
     }

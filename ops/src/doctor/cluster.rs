@@ -1,4 +1,4 @@
-//! The cluster, as its members tell.
+//! Checks of the cluster, based on its members' status.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,8 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check>
         Check::bad(level, "alarm", "", alarm.text.clone(), format!("see {}", alarm.page))
     }));
     checks.extend(anchors.iter().map(|anchor| {
-        let renew = "from its end on nobody's certificate of this authority is believed; `fairpostctl authority add` brings the next one";
+        let renew = "once this CA expires, no certificate that it issued is trusted; add its successor with \
+            `fairpostctl authority add`";
         certificate("authority", anchor.subject(), anchor.not_after(), now, renew)
     }));
     checks
@@ -50,28 +51,29 @@ fn member(node: &Node) -> Check {
     let (what, name) = ("member", node.name.as_str());
     if let Some(error) = &node.error {
         let found = format!("no answer from {}: {error}", node.address);
-        let advice = "does it run there? do address, port, firewall and its identity key fit the trust file?";
+        let advice = "check that the server is running, that no firewall blocks it, and that its address, port and \
+            identity key match the trust file";
         return Check::bad(Level::Warning, what, name, found, advice);
     }
-    let because = node.not_ready_because.clone().unwrap_or_else(|| "it does not say why".into());
+    let because = node.not_ready_because.clone().unwrap_or_else(|| "no reason given".into());
     match (node.ready, node.share) {
         (_, Some(Share::Bad)) => Check::bad(
             Level::Failure,
             what,
             name,
-            "its share does not match the cluster's key",
-            "put its own share file back",
+            "its key share does not match the cluster's key",
+            "restore this server's own share file",
         ),
         (_, Some(Share::Closed)) => {
-            let advice = "`fairpostctl share open` if it is locked; else it says what is to be done";
-            Check::bad(Level::Warning, what, name, format!("it does not sign: {because}"), advice)
+            let advice = "if the key share is locked, run `fairpostctl share open`; otherwise follow the reported reason";
+            Check::bad(Level::Warning, what, name, format!("the server is not signing: {because}"), advice)
         }
         (false, _) => Check::bad(
             Level::Warning,
             what,
             name,
             format!("not ready: {because}"),
-            "it says what it waits for; see its log",
+            "see the reported reason and the server's log",
         ),
         (true, _) => {
             let role = node.role.as_deref().unwrap_or("member");
@@ -92,14 +94,22 @@ fn versions(nodes: &[Node]) -> Check {
     let list: Vec<String> =
         versions.iter().map(|(version, names)| format!("{version}: {}", names.join(", "))).collect();
     match versions.keys().copied().collect::<Vec<_>>().as_slice() {
-        [] => Check::bad(Level::Note, "version", "", "nobody told", "see the members above"),
-        [one] if *one == own => Check::ok("version", "", format!("all have {own}, as this command")),
+        [] => Check::bad(Level::Note, "version", "", "no member reported a version", "see the members above"),
+        [one] if *one == own => {
+            Check::ok("version", "", format!("all members run {own}, as does fairpostctl"))
+        }
         [one] => {
-            let found = format!("all have {one}, and this command {own}");
-            Check::bad(Level::Note, "version", "", found, "use a command of the same version")
+            let found = format!("all members run {one}, but fairpostctl is {own}");
+            Check::bad(
+                Level::Note,
+                "version",
+                "",
+                found,
+                "use fairpostctl of the same version as the servers",
+            )
         }
         _ => {
-            let advice = "go on with the upgrade: one node at a time, each ready before the next";
+            let advice = "continue the rolling upgrade: one server at a time, waiting until each is ready";
             Check::bad(Level::Warning, "version", "", list.join("; "), advice)
         }
     }
@@ -108,12 +118,12 @@ fn versions(nodes: &[Node]) -> Check {
 fn quorum(status: &Report) -> Check {
     let quorum = &status.quorum;
     let found = format!(
-        "{} of {} can take part in a verdict, and it takes {}",
+        "{} of {} members can sign, and the quorum is {}",
         quorum.usable, quorum.members, quorum.quorum
     );
     match status.state {
         State::Unreached => {
-            let advice = "nobody answered: start the nodes, or look at the network between here and there";
+            let advice = "no server answered: start the servers, or check the network path to them";
             Check::bad(Level::Failure, "quorum", "", found, advice)
         }
         State::NoQuorum => Check::bad(
@@ -121,11 +131,17 @@ fn quorum(status: &Report) -> Check {
             "quorum",
             "",
             found,
-            "nothing is decided now: bring back the members above",
+            "the cluster has lost quorum: bring the members listed above back up",
         ),
         _ if quorum.margin == 0 && quorum.faults > 0 => {
             let level = if status.is_acknowledged() { Level::Note } else { Level::Warning };
-            Check::bad(level, "quorum", "", found, "no more may fail: bring back the members above")
+            Check::bad(
+                level,
+                "quorum",
+                "",
+                found,
+                "one more failure loses quorum: bring the members listed above back up",
+            )
         }
         _ => Check::ok("quorum", "", found),
     }

@@ -1,4 +1,4 @@
-//! A node's files.
+//! Checks of a server's files.
 
 use std::path::Path;
 
@@ -20,21 +20,29 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Check> {
     let name = &config.name;
     let mut secrets = [&config.identity, &config.tls, &config.share].into_iter();
     if secrets.any(|file| credential::is(file) && !file.exists()) {
-        let found = "its secrets are credentials, which only root finds, and only while it runs";
-        let advice = "start it, and look again as root";
+        let found = "the server's secrets are systemd credentials, which only root can read, and only while the \
+            server is running";
+        let advice = "start the server, and rerun this command as root";
         return vec![Check::bad(Level::Note, "configuration", name, found, advice)];
     }
     let mut checks = vec![match startup::validate(path) {
-        Ok(_) => Check::ok("configuration", name, format!("{} and its files go together", path.display())),
+        Ok(_) => Check::ok(
+            "configuration",
+            name,
+            format!("{} is consistent with the files it refers to", path.display()),
+        ),
         Err(error) => {
             let advice = match &error {
-                startup::Error::Data(_) => "mount its disk before the node is started",
-                startup::Error::Passphrase { .. } => "until then the node serves, and signs nothing",
+                startup::Error::Data(_) => "mount the data disk before starting the server",
+                startup::Error::Passphrase { .. } => {
+                    "until then the server answers requests but does not sign"
+                }
                 startup::Error::Settings(settings::Error::File(problem)) if problem.is_damage() => {
-                    "put the node's own share file back; without it the node serves, and signs nothing"
+                    "restore this server's own share file; without it the server answers requests but does not sign"
                 }
                 _ => {
-                    "put the right file there (`fairpostctl cert renew` makes a new tls.pem); the node does not start like this"
+                    "restore the correct file (`fairpostctl cert renew` creates a new tls.pem); the server can't \
+                     start until then"
                 }
             };
             Check::bad(Level::Failure, "configuration", name, error.to_string(), advice)
@@ -60,17 +68,23 @@ fn share(config: &Config) -> Check {
     let (what, name) = ("share", config.name.as_str());
     let ceremony = Paths::new(config);
     if ceremony.is_due(config) {
-        let advice = "start the nodes, and let the ceremony begin: `fairpostctl key ceremony`. If this node was ever part of the \
-                      cluster, do not start it: treat it as lost";
-        return Check::bad(Level::Note, what, name, "the key ceremony is yet to come", advice);
+        let advice = "start the servers, and run `fairpostctl key ceremony`. If this server was ever part of the \
+            cluster, do not start it: treat it as lost";
+        return Check::bad(Level::Note, what, name, "the key ceremony has not been run yet", advice);
     }
     if joining::due(config).is_ok_and(|due| !due.is_nothing()) {
-        let advice = "start the node, and apply the change: `fairpostctl change apply`";
-        return Check::bad(Level::Note, what, name, "it waits for the change by which it joins", advice);
+        let advice = "start the server, and apply the reconfiguration: `fairpostctl change apply`";
+        return Check::bad(
+            Level::Note,
+            what,
+            name,
+            "the server is waiting for the reconfiguration that adds it",
+            advice,
+        );
     }
     if ceremony.is_without_share(config) {
-        let found = "there is none: the key was made without this node, or the file is lost";
-        let advice = "the node serves without it, and signs nothing; if there was one, put its file back";
+        let found = "no key share: the key was generated without this server, or the file is lost";
+        let advice = "the server answers requests but does not sign; if it had a share file, restore it";
         return Check::bad(Level::Warning, what, name, found, advice);
     }
     let Ok(trust) = settings::own_trust(config) else {
@@ -78,39 +92,39 @@ fn share(config: &Config) -> Check {
             Level::Failure,
             what,
             name,
-            "without a trust file it can't be looked at",
-            "put the trust file there",
+            "the key share can't be checked without a trust file",
+            "install the trust file at the configured path",
         );
     };
     let share = match ShareFile::open(&config.share, trust.view(), name) {
         Ok(share) => share,
         Err(error) => {
             let advice =
-                "put the node's own share file back; no other node's fits, and no old one may be used";
+                "restore this server's own current share file; never use another server's, or an old one";
             return Check::bad(Level::Failure, what, name, error.to_string(), advice);
         }
     };
     use fairpost_node::keys::{Held, KeySource as _};
     if share.is_erased() {
-        return Check::ok(what, name, "it is erased: its epoch is over");
+        return Check::ok(what, name, "the key share was erased, because its epoch has ended");
     }
     // The log first: with it the node has lost more.
     let lost = [
         (
             Store::Log,
-            "do not start it: it has forgotten votes that it gave in elections. If the newest folder is still anywhere, put it back as \
-             a whole; if not, treat the node as lost",
+            "do not start the server: it has lost its record of Raft election votes. If the latest copy of the \
+             directory still exists, restore all of it; otherwise treat the server as lost",
         ),
         (
             Store::Witness,
-            "if the newest folder is still anywhere, put it back before the node is started; if not, the share is used up: the node \
-             serves, and signs nothing any more",
+            "if the latest copy of the directory still exists, restore it before starting the server; otherwise the \
+             key share is permanently disabled: the server answers requests but never signs again",
         ),
     ];
     for (store, advice) in lost {
         let folder = config.data.join(store.name());
         if share.witness().is_some() && !folder.is_dir() {
-            let found = format!("it has been in use, and {} is gone", folder.display());
+            let found = format!("the server has run before, but {} is missing", folder.display());
             return Check::bad(Level::Failure, what, name, found, advice);
         }
     }
@@ -119,21 +133,21 @@ fn share(config: &Config) -> Check {
             Level::Note,
             what,
             name,
-            "it is not encrypted in its file",
+            "the key share file is not encrypted",
             "`fairpostctl share close` encrypts it with a passphrase",
         ),
         // As above: it may be there when the node starts.
         (_, Some(file)) if file.exists() || credential::is(file) => {
-            Check::ok(what, name, "encrypted; the passphrase file opens it at the start")
+            Check::ok(what, name, "encrypted; unlocked at startup with the passphrase file")
         }
         (_, Some(file)) => Check::bad(
             Level::Warning,
             what,
             name,
-            format!("encrypted, and the passphrase file {} is not there", file.display()),
-            "put it there, or open the share after each start: `fairpostctl share open`",
+            format!("encrypted, but the passphrase file {} is missing", file.display()),
+            "create the passphrase file, or unlock the key share after each start: `fairpostctl share open`",
         ),
-        (_, None) => Check::ok(what, name, "encrypted; somebody opens it after each start"),
+        (_, None) => Check::ok(what, name, "encrypted; must be unlocked manually after each start"),
     }
 }
 
@@ -150,7 +164,7 @@ pub(super) fn certificate(
             Level::Failure,
             what,
             of,
-            format!("it ended at {end}"),
+            format!("expired at {end}"),
             format!("renew it: {renew}"),
         );
     }
@@ -160,9 +174,9 @@ pub(super) fn certificate(
             Level::Warning,
             what,
             of,
-            format!("{days} days are left"),
+            format!("expires in {days} days"),
             format!("renew it: {renew}"),
         );
     }
-    Check::ok(what, of, format!("{days} days are left"))
+    Check::ok(what, of, format!("expires in {days} days"))
 }

@@ -1,4 +1,4 @@
-//! The machine that a node runs on.
+//! Checks of the machine that a server runs on.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -61,8 +61,8 @@ fn room(config: &Config) -> Check {
             Level::Note,
             what,
             name,
-            "the system does not tell how full it is",
-            "look at it with df",
+            "can't determine the free disk space",
+            "check it with df",
         );
     };
     let percent = free.saturating_mul(100).checked_div(all).unwrap_or(0);
@@ -73,17 +73,18 @@ fn room(config: &Config) -> Check {
 /// What it means that so much of a disk is free.
 fn rated(name: &str, free: u64, percent: u64, found: String) -> Check {
     let what = "disk";
-    let advice =
-        "make room, or a larger disk: a node whose disk is full takes no new exchanges, and gives proofs";
+    let advice = "free up space or enlarge the disk: a server whose disk is full rejects new exchanges, though it still serves \
+         proofs";
     match Room::of(free, percent) {
         // It is far from full.
         Room::Little | Room::Gone if percent >= ROOMY => {
-            let advice = "it is a small disk: a node needs a GiB at least for its log and its ledger";
+            let advice = "the disk is too small: a server needs at least 1 GiB for its log and ledger";
             Check::bad(Level::Warning, what, name, found, advice)
         }
         Room::Enough => Check::ok(what, name, found),
         Room::Tight => {
-            let advice = "keep a third free: a node that takes a snapshot needs room for a second ledger";
+            let advice = "keep a third of the disk free: installing a snapshot needs space for a second copy of the \
+                ledger";
             Check::bad(Level::Note, what, name, found, advice)
         }
         Room::Little => Check::bad(Level::Warning, what, name, found, advice),
@@ -99,13 +100,13 @@ fn speed(config: &Config) -> Check {
             Level::Failure,
             what,
             name,
-            format!("{} takes no writes: {error}", folder.display()),
-            "whoever runs the node must be able to write there; is the disk read-only or full?",
+            format!("{} is not writable: {error}", folder.display()),
+            "the server's user needs write access; check whether the disk is read-only or full",
         ),
         Ok(median) => {
-            let found = format!("{:.1} ms at the median", median.as_secs_f64() * 1e3);
-            let advice = "every verdict waits for three of them: give the node's data a disk of its own, an SSD with a write cache that \
-                          survives a power cut";
+            let found = format!("median {:.1} ms", median.as_secs_f64() * 1e3);
+            let advice = "every verdict waits for three fsyncs: put the server's data on a dedicated SSD with \
+                power-loss protection";
             match median {
                 slow if slow > FAR_TOO_SLOW => Check::bad(Level::Failure, what, name, found, advice),
                 slow if slow > SLOW => Check::bad(Level::Warning, what, name, found, advice),
@@ -136,12 +137,21 @@ fn files(name: &str, connections: u64) -> Check {
     let needed = connections.saturating_add(FILES);
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let Some(limit) = open_files(&limits) else {
-        return Check::bad(Level::Note, what, name, "the system does not tell the limit", "see `ulimit -n`");
+        return Check::bad(
+            Level::Note,
+            what,
+            name,
+            "can't determine the limit on open files",
+            "see `ulimit -n`",
+        );
     };
-    let found = format!("{limit} may be open here, and a node with all its connections has up to {needed}");
+    let found = format!(
+        "the limit on open files is {limit}, but a server with all connections in use needs up to {needed}"
+    );
     if limit < needed {
         // The node may run with another limit than this command.
-        let advice = "a node that is started from here needs `ulimit -n`; the systemd unit has LimitNOFILE";
+        let advice =
+            "raise `ulimit -n` before starting a server from this shell; the systemd unit sets LimitNOFILE";
         return Check::bad(Level::Note, what, name, found, advice);
     }
     Check::ok(what, name, found)
@@ -164,11 +174,13 @@ fn backlog(name: &str) -> Check {
             Level::Note,
             what,
             name,
-            format!("the kernel lets {found} connections wait"),
-            format!("sysctl net.core.somaxconn={BACKLOG} lets more of a crowd in"),
+            format!("the kernel limits the listen backlog to {found} connections"),
+            format!("set sysctl net.core.somaxconn={BACKLOG} to absorb bursts of connections"),
         ),
-        Some(found) => Check::ok(what, name, format!("the kernel lets {found} connections wait")),
-        None => Check::bad(Level::Note, what, name, "the system does not tell", "nothing"),
+        Some(found) => {
+            Check::ok(what, name, format!("the kernel limits the listen backlog to {found} connections"))
+        }
+        None => Check::bad(Level::Note, what, name, "can't be determined on this system", "nothing"),
     }
 }
 
@@ -183,20 +195,21 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
     let bound = match bound {
         Ok(_free) => {
             let advice = format!(
-                "start the node, if nothing above forbids it: `fairpostd run`, or `systemctl start fairpostd@{name}`"
+                "start the server, unless a finding above says not to: `fairpostd run`, or `systemctl start \
+                 fairpostd@{name}`"
             );
-            return Check::bad(Level::Note, what, name, format!("nothing runs at {address}"), advice);
+            return Check::bad(Level::Note, what, name, format!("nothing is listening on {address}"), advice);
         }
         Err(error) => error,
     };
     if bound.kind() != io::ErrorKind::AddrInUse {
-        let found = format!("{address} can't be used: {bound}");
+        let found = format!("can't bind to {address}: {bound}");
         return Check::bad(
             Level::Failure,
             what,
             name,
             found,
-            "is the address one of this machine? mend `listen`",
+            "check that `listen` is an address of this machine",
         );
     }
     let mut near = address;
@@ -204,13 +217,13 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
         near.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     match tokio::time::timeout(patience, TcpStream::connect(near)).await {
-        Ok(Ok(_)) => Check::ok(what, name, format!("{address} is served")),
+        Ok(Ok(_)) => Check::ok(what, name, format!("the server answers on {address}")),
         _ => Check::bad(
             Level::Failure,
             what,
             name,
-            format!("{address} is taken, and nobody answers there"),
-            "see who has it: `ss -ltnp`",
+            format!("{address} is in use, but no Fairpost server answers there"),
+            "find the process with `ss -ltnp`",
         ),
     }
 }
@@ -219,11 +232,11 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
 async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience: Duration) -> Check {
     let what = "own address";
     let problem = match tokio::time::timeout(patience, TcpStream::connect(advertised)).await {
-        Ok(Ok(_)) => return Check::ok(what, name, format!("it is reached at {advertised}")),
+        Ok(Ok(_)) => return Check::ok(what, name, format!("reachable at {advertised}")),
         Ok(Err(error)) => error.to_string(),
         Err(_elapsed) => "no answer".to_owned(),
     };
-    let found = format!("it listens on {listen}, and is not reached at {advertised}: {problem}");
+    let found = format!("the server listens on {listen}, but is not reachable at {advertised}: {problem}");
     let advice = format!(
         "check DNS, firewall and port forwarding; listen = \"[::]:{}\" serves IPv4 and IPv6. Behind NAT, \
          try it from another machine",
@@ -237,14 +250,14 @@ pub(super) fn time_service() -> Option<Check> {
     let what = "time service";
     let found = TIME.iter().find(|path| Path::new(path).exists());
     Some(match found {
-        Some(path) => Check::ok(what, "", format!("{path} is there")),
+        Some(path) => Check::ok(what, "", format!("{path} exists")),
         None => Check::bad(
             Level::Note,
             what,
             "",
             "no sign of NTP on this machine",
-            "unless the clock is set from outside, as in a container, run chrony or systemd-timesyncd: entries are witnessed only within \
-             the skew",
+            "unless the clock is set by the host, as in a container, run chrony or systemd-timesyncd: a server signs \
+             no log entries while its clock is off by more than the allowed skew",
         ),
     })
 }

@@ -1,16 +1,16 @@
-//! What is wrong with a node, its machine or its cluster, and what to do about it.
+//! Diagnoses problems with a server, its machine or its cluster, and suggests fixes.
 //!
 //! # Specification
 //!
-//! Every check looks at one thing and says what it found: *ok*; a *note*, which need not be wrong; a *warning*, something to be mended in
-//! time; a *failure*, something that keeps the node or the cluster from its work now. Whatever is not *ok* comes with what to do.
-//! Nothing is changed: where a disk is tried, the file that is written has no name.
+//! Each check has one of four results: *ok*; a *note*, which may be harmless; a *warning*, which should be fixed soon;
+//! or a *failure*, which stops the server or the cluster from working now. Every result but *ok* comes with advice.
+//! Nothing is changed: the disk test writes to an unnamed temporary file.
 //!
-//! | where | what is looked at |
+//! | module | what is checked |
 //! |---|---|
-//! | files (`files`) | configuration, keys, modes, the share, the witness store, certificates |
-//! | machine (`machine`) | room and speed of the disk, kernel limits, time service, ports, its own address |
-//! | cluster (`cluster`) | each member: reached from here, ready, version, clock; quorum and alarms |
+//! | `files` | configuration, keys, file modes, the key share, the witness store, certificates |
+//! | `machine` | disk space and speed, kernel limits, time service, ports, the advertised address |
+//! | `cluster` | each member's reachability, readiness, version and clock; quorum and alarms |
 
 mod cluster;
 mod files;
@@ -154,7 +154,7 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
                 "configuration",
                 "",
                 retired.to_string(),
-                "stop its unit",
+                "stop the server's systemd unit",
             )),
         }
     }
@@ -162,8 +162,10 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
         let config = match Config::load_from_outside(path) {
             Ok(config) => config,
             Err(error) => {
-                let (found, advice) =
-                    (error.to_string(), "mend the configuration; `fairpostctl config show` explains it");
+                let (found, advice) = (
+                    error.to_string(),
+                    "fix the configuration; `fairpostctl config show` shows where each value comes from",
+                );
                 checks.push(Check::bad(
                     Level::Failure,
                     "configuration",
@@ -200,15 +202,15 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
                 "cluster",
                 "",
                 stranger.to_string(),
-                "name the key of one of its operators with --operator",
+                "specify the key of one of the cluster's operators with --operator",
             )),
         },
         None => checks.push(Check::bad(
             Level::Note,
             "cluster",
             "",
-            "there is no trust file and key to ask the members with, so nobody was asked",
-            "before the key ceremony there is none; else see above",
+            "the members were not queried, because no trust file and operator key are available",
+            "this is expected before the key ceremony; otherwise see the findings above",
         )),
     }
     Report::new(checks)

@@ -1,4 +1,4 @@
-//! Taking a node's evidence log to a file.
+//! Exports a server's evidence log to a file.
 
 use std::io;
 use std::path::PathBuf;
@@ -72,7 +72,7 @@ pub enum Error {
         advice: &'static str,
     },
     /// The file is there.
-    #[error("{path} is there already, and was not touched; choose another file")]
+    #[error("{path} already exists, and was not changed; choose another file")]
     Exists {
         /// The file.
         path: PathBuf,
@@ -94,7 +94,7 @@ pub enum Error {
         reason: String,
     },
     /// The stream ended before its end.
-    #[error("the export from {node} broke off: {reason}; {advice}")]
+    #[error("the export from {node} was interrupted: {reason}; {advice}")]
     Broken {
         /// The node.
         node: String,
@@ -129,7 +129,8 @@ pub enum Error {
     },
     /// More comes than may.
     #[error(
-        "the log of {node} takes more than {bytes} bytes: there is no room for more, or others take far less. Make room, or see to {node}"
+        "the log of {node} exceeds {bytes} bytes: either the disk is full, or the other servers' logs are far \
+         smaller. Free up space, or investigate {node}"
     )]
     Room {
         /// The node.
@@ -145,7 +146,7 @@ pub enum Error {
     },
     /// What was begun is something else.
     #[error(
-        "{path} is the beginning of {found}, and {expected} was asked for; remove it, or choose another file"
+        "{path} is a partial export of {found}, but {expected} was requested; remove it, or choose another file"
     )]
     Other {
         /// The file.
@@ -156,7 +157,7 @@ pub enum Error {
         found: String,
     },
     /// The node sent something else than an evidence log.
-    #[error("{node} sent something else than its evidence log: {reason}")]
+    #[error("{node} sent something other than its evidence log: {reason}")]
     Log {
         /// The node.
         node: String,
@@ -212,7 +213,7 @@ pub async fn export(cluster: &Cluster, options: &Options, progress: Progress<'_>
                 (true, _) => {
                     "version 0.1.0-2 archived it as verdict records, which `fairpostctl backup save` saves"
                 }
-                (_, false) => "--node exports the part that a member has",
+                (_, false) => "use --node to export the part that one member has",
                 (_, true) => "look for it in a backup",
             };
             Err(Error::NoLog { epoch, advice })
@@ -268,7 +269,7 @@ async fn fill(
     Err(match silent.as_slice() {
         [] => Error::Unreached {
             node: "every node".into(),
-            reason: "none that has this log was reached".into(),
+            reason: "no server that has this log is reachable".into(),
         },
         [(node, reason)] => Error::Unreached { node: node.clone(), reason: reason.clone() },
         all => {
@@ -323,11 +324,11 @@ async fn copy(
         let broken = |reason| Error::Broken { node: node.to_owned(), reason, advice: String::new() };
         let piece = tokio::time::timeout(patience, stream.message())
             .await
-            .map_err(|_| broken(format!("nothing came for {patience:?}")))?
+            .map_err(|_| broken(format!("no data received for {patience:?}")))?
             .map_err(|status| broken(explain(&status)))?;
         let Some(ExportEvidenceResponse { records }) = piece else { break };
         if records.is_empty() {
-            return Err(wrong("a piece of it is empty".into()));
+            return Err(wrong("the server sent an empty chunk".into()));
         }
         let mut rest = records.as_slice();
         while !rest.is_empty() {

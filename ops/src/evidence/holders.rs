@@ -1,4 +1,4 @@
-//! Which servers have a past epoch, by their own word, and whether a copy of it is complete.
+//! Which servers claim to store a past epoch, and whether a copy of it is complete.
 
 use std::cmp::Reverse;
 
@@ -138,7 +138,7 @@ impl Extent {
             }
             (Some(size), None, Some(least)) if size < least => {
                 format!(
-                    "its log ends early, after {size} leaves; the next view says that it had at least {least}"
+                    "its log ends early, after {size} leaves; the next epoch's configuration records at least {least}"
                 )
             }
             _ => return None,

@@ -1,10 +1,10 @@
-//! A node's evidence log: taken to a file, and verified there.
+//! Exporting and verifying a server's evidence log.
 //!
 //! # Guarantees
 //!
-//! - A file has its name only once all of it is there; what an interrupted export leaves is its beginning, and an export goes
-//!   on behind the last whole entry of it ([`export`](export())).
-//! - An export holds a few records in memory, and a verification a few megabytes for each core
+//! - A file gets its final name only when it is complete. An interrupted export leaves a prefix, and resumes after the
+//!   last complete entry in it ([`export`](export())).
+//! - An export keeps a few records in memory, and a verification a few megabytes per core
 //!   (`sections_and_spilling_change_no_report`).
 
 mod export;

@@ -1,4 +1,4 @@
-//! What came of verifying a log.
+//! The report of a log's verification.
 
 use fairpost_proto::evidence_log::{Check, Finding, Findings, Verified};
 use fairpost_proto::ids::Verdict;
@@ -207,14 +207,22 @@ impl Log {
 fn checked(verified: &Verified) -> Vec<Checked> {
     let counts = &verified.counts;
     let rows = [
-        (Check::Order, counts.entries, "entries follow one another, and so do their times"),
-        (Check::Tree, counts.leaves, "leaves make the sizes and roots that the entries say"),
-        (Check::Votes, counts.votes, "votes are members', for just these leaves"),
-        (Check::Statements, counts.nros + counts.evidence, "signed statements hold, at their leaves' times"),
-        (Check::Acknowledgements, counts.acknowledgements, "acknowledgements of later rounds are members'"),
-        (Check::Token, counts.tokens, "tokens are the cluster's, for their verdicts"),
+        (Check::Order, counts.entries, "entries and their timestamps are in order"),
+        (Check::Tree, counts.leaves, "leaves hash to the sizes and roots in the entries"),
+        (Check::Votes, counts.votes, "votes are signed by members, for exactly these leaves"),
+        (
+            Check::Statements,
+            counts.nros + counts.evidence,
+            "signed statements were valid when they were logged",
+        ),
+        (
+            Check::Acknowledgements,
+            counts.acknowledgements,
+            "acknowledgements of later rounds are signed by members",
+        ),
+        (Check::Token, counts.tokens, "tokens are the cluster's signatures on their verdicts"),
         (Check::Once, counts.exchanges, "exchanges are decided once"),
-        (Check::End, 1, "end fits what comes before it"),
+        (Check::End, 1, "trailer matches the preceding records"),
     ];
     let rows = rows.map(|(check, count, what)| {
         let findings = verified.findings.first.iter().filter(|finding| finding.check == check).count();

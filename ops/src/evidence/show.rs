@@ -1,4 +1,4 @@
-//! The report for people.
+//! Formats the verification report as text.
 
 use super::report::{FindingLine, Log, Report};
 use crate::table;
@@ -16,7 +16,7 @@ pub fn table(report: &Report) -> String {
         Some(log) => head(report, log),
     };
     if !report.checked.is_empty() {
-        let mut rows = vec![["CHECK", "HOW MANY", "FINDINGS", "THAT THESE"].map(str::to_owned)];
+        let mut rows = vec![["CHECK", "COUNT", "FINDINGS", "WHAT WAS VERIFIED"].map(str::to_owned)];
         rows.extend(report.checked.iter().map(|row| {
             let found = if row.findings == 0 { "none".to_owned() } else { row.findings.to_string() };
             [row.check.to_owned(), row.count.to_string(), found, row.what.to_owned()]
@@ -27,15 +27,16 @@ pub fn table(report: &Report) -> String {
     text.push_str(&findings_text("note", &report.notes, report.notes_count));
     text.push_str(&findings_text("finding", &report.findings, report.findings_count));
     if let Some(problem) = &report.problem {
-        text.push_str(&format!("\nit was not read to its end: {problem}\n"));
+        text.push_str(&format!("\nthe log could not be read to the end: {problem}\n"));
     }
     let unproven = report.log.as_ref().map_or(0, |log| log.unproven);
     text.push_str(&match (report.valid, unproven) {
-        (true, 0) => "\nall of it holds\n".to_owned(),
+        (true, 0) => "\nthe log is valid\n".to_owned(),
         (true, count) => {
-            format!("\nnothing in it is wrong, but nothing signed speaks for {count} leaves: that is the node's word alone\n")
+            format!("\nno errors were found, but no signature covers {count} leaves: they rest on this server's claim \
+                alone\n")
         }
-        (false, _) => "\nit does NOT hold\n".to_owned(),
+        (false, _) => "\nthe log is NOT valid\n".to_owned(),
     });
     text
 }
@@ -43,16 +44,16 @@ pub fn table(report: &Report) -> String {
 fn head(report: &Report, log: &Log) -> String {
     let vouched = match &log.vouched {
         Some(vouched) => format!("{} members signed size {}", vouched.members, vouched.size),
-        None => "no root in it has the votes of a quorum".into(),
+        None => "no root hash in the log is signed by a quorum".into(),
     };
     let begin = match log.from_size {
         0 => String::new(),
         size => format!(", from size {size} on"),
     };
     format!(
-        "cluster    {}, epoch {}\nlog of     {}, size {}{begin}\nroot       {}\nends with  entry {}{}\nvouched    {vouched}\n\
-         exchanges  {}: {} released, {} withdrawn, {} refused, {} expired; {} of them with neither certificate nor token\n\
-         leaves     {} of later rounds, {} whose signed statements were dropped\n",
+        "cluster    {}, epoch {}\nlog of     {}, size {}{begin}\nroot       {}\nends with  entry {}{}\ncheckpoint \
+         {vouched}\nexchanges  {}: {} released, {} withdrawn, {} refused, {} expired; {} of them with neither quorum \
+         certificate nor token\nleaves     {} of later rounds, {} whose signed statements were dropped\n",
         report.cluster,
         log.epoch,
         log.node,

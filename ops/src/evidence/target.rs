@@ -1,4 +1,4 @@
-//! The file that an export is written to, and what an earlier one has left of it.
+//! The output file of an export, and resuming a partial one.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, BufReader, BufWriter, Seek as _, SeekFrom, Write};
@@ -62,7 +62,7 @@ impl Target {
             .open(&part)
             .map_err(failed)?;
         if !file.metadata().map_err(failed)?.is_file() {
-            return Err(failed(io::Error::new(io::ErrorKind::InvalidInput, "it is no regular file")));
+            return Err(failed(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file")));
         }
         match file.try_lock() {
             Ok(()) => {}
@@ -117,15 +117,15 @@ impl Target {
     pub(super) fn head(&mut self, node: &str, body: &[u8], trust: &Trust) -> Result<(), Error> {
         let wrong = |reason: String| Error::Log { node: node.to_owned(), reason };
         let Ok(Record::Header(found)) = Record::parse(body) else {
-            return Err(wrong("it does not begin with a header".into()));
+            return Err(wrong("the log does not start with a header".into()));
         };
         let lacks = |reason: String| Err(Error::Lacks { node: node.to_owned(), reason });
         // Versions before 0.2.0 give the log of the epoch at their port, whichever was asked for.
         if found.cluster == trust.cluster() && found.epoch != self.epoch {
-            return lacks(format!("it serves epoch {}, not {}", found.epoch, self.epoch));
+            return lacks(format!("the server sent epoch {}, not {}", found.epoch, self.epoch));
         }
         if found.cluster != trust.cluster() || found.node != node && !self.is_past {
-            let reason = format!("it is the log of {:?} in cluster {}", found.node, found.cluster);
+            let reason = format!("the server sent the log of {:?} in cluster {}", found.node, found.cluster);
             return Err(wrong(reason));
         }
         let Some(header) = &self.header else {
@@ -135,16 +135,16 @@ impl Target {
         };
         if found.node != header.node {
             return lacks(format!(
-                "it has the log of {:?}, and that of {:?} was begun",
+                "the server sent the log of {:?}, but the partial export is of {:?}",
                 found.node, header.node
             ));
         }
         let position = self.writer.position();
         if (found.sequence, &found.log, found.until) != (position.sequence, &position.log, header.until) {
-            let expected = format!("what goes on behind entry {}", position.sequence);
+            let expected = format!("the continuation after entry {}", position.sequence);
             let path = self.path.as_ref().map(|(_, part)| part.clone()).unwrap_or_default();
-            let found = format!("a log that {node} does not have any more: it is not {expected}");
-            return Err(Error::Other { path, expected: format!("the log of {node} as it is now"), found });
+            let found = format!("a log that {node} no longer has: it does not match {expected}");
+            return Err(Error::Other { path, expected: format!("the current log of {node}"), found });
         }
         Ok(())
     }
@@ -165,13 +165,16 @@ impl Target {
         let (Record::Entry(entry), Some(header)) = (record, &self.header) else { return Ok(()) };
         let (found, size) = (entry.sequence, position.log.size());
         if found != expected {
-            return wrong(format!("entry {found} comes, and {expected} belongs here"));
+            return wrong(format!("received entry {found}, expected entry {expected}"));
         }
         if found > header.until {
-            return wrong(format!("entry {found} comes, and it was to end with {}", header.until));
+            return wrong(format!(
+                "received entry {found}, but the log should have ended with entry {}",
+                header.until
+            ));
         }
         if size > header.size {
-            return wrong(format!("it has {size} leaves, and was to have {}", header.size));
+            return wrong(format!("received {size} leaves, expected {}", header.size));
         }
         Ok(())
     }
@@ -196,7 +199,8 @@ impl Target {
         if position.is_whole() && until == Some(position.sequence) {
             return Ok(());
         }
-        let reason = format!("it ended after entry {}, and should go to {until:?}", position.sequence);
+        let reason =
+            format!("the log ended after entry {}, but should extend to {until:?}", position.sequence);
         Err(Error::Broken { node: node.to_owned(), reason, advice: String::new() })
     }
 
@@ -241,14 +245,14 @@ impl Target {
             let _ = std::fs::remove_file(part);
         }
         let advice = match &self.path {
-            None => "begin anew".to_owned(),
+            None => "start over".to_owned(),
             Some((_, part)) if self.writer.position().records == 0 && flushed.is_ok() => {
                 // It is empty: if it stays, it is in nobody's way.
                 let _ = std::fs::remove_file(part);
-                "nothing has come yet: run the same command again".to_owned()
+                "nothing was received yet: run the same command again".to_owned()
             }
             Some((path, part)) => format!(
-                "what came so far is in {}; the same command goes on from there to {}",
+                "the partial export is in {}; run the same command again to resume it and write {}",
                 part.display(),
                 path.display()
             ),
@@ -271,11 +275,11 @@ impl Target {
 fn file_error(path: &Path, source: io::Error) -> Error {
     let advice = match source.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
-            "make room and run the same command again: a file goes on where it stopped"
+            "free up space and run the same command again: an export to a file resumes where it stopped"
         }
-        io::ErrorKind::PermissionDenied => "choose a place where you may write",
-        io::ErrorKind::NotFound => "make the folder first",
-        io::ErrorKind::BrokenPipe => "whoever read it has stopped",
+        io::ErrorKind::PermissionDenied => "choose a writable location",
+        io::ErrorKind::NotFound => "create the directory first",
+        io::ErrorKind::BrokenPipe => "the reader closed the pipe",
         _ => "choose another file",
     };
     Error::File { path: path.to_owned(), source, advice: advice.to_owned() }
@@ -310,12 +314,12 @@ fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<
     let other = |expected: String, found: String| Error::Other { path: part.to_owned(), expected, found };
     let (expected, found) = (trust.cluster(), header.cluster);
     if expected != found {
-        return Err(other(format!("one of cluster {expected}"), format!("a log of cluster {found}")));
+        return Err(other(format!("a log of cluster {expected}"), format!("a log of cluster {found}")));
     }
     let (newest, found) = (trust.view().epoch(), header.epoch);
     let expected = options.epoch.unwrap_or(newest);
     if expected != found {
-        return Err(other(format!("one of epoch {expected}"), format!("a log of epoch {found}")));
+        return Err(other(format!("a log of epoch {expected}"), format!("a log of epoch {found}")));
     }
     if let Some(node) = options.node.as_ref().filter(|node| **node != header.node && found == newest) {
         return Err(other(format!("the log of {node}"), format!("the log of {}", header.node)));
@@ -324,8 +328,8 @@ fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<
     let (size, from) = (header.log.size(), options.from);
     let end = begun.first.unwrap_or_else(|| size.saturating_add(MAX_COMMANDS as u64));
     if from != size && !(size..end).contains(&from) {
-        let expected = format!("one from size {from} on");
-        return Err(other(expected, format!("a log from size {size} on")));
+        let expected = format!("a log starting at size {from}");
+        return Err(other(expected, format!("a log starting at size {size}")));
     }
     Ok(())
 }
@@ -376,10 +380,10 @@ mod tests {
             evidence: None,
         };
         let cases = [
-            (vec![entry(1, vec![]), entry(1, vec![])], "entry 1 comes, and 2 belongs here"),
-            (vec![entry(2, vec![])], "entry 2 comes, and 1 belongs here"),
-            ((1..=4).map(|sequence| entry(sequence, vec![])).collect(), "it was to end with 3"),
-            (vec![entry(1, vec![leaf])], "it has 1 leaves, and was to have 0"),
+            (vec![entry(1, vec![]), entry(1, vec![])], "received entry 1, expected entry 2"),
+            (vec![entry(2, vec![])], "received entry 2, expected entry 1"),
+            ((1..=4).map(|sequence| entry(sequence, vec![])).collect(), "should have ended with entry 3"),
+            (vec![entry(1, vec![leaf])], "received 1 leaves, expected 0"),
         ];
         for (sent, problem) in cases {
             let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Times as operators write them.
+//! Parses times given on the command line.
 
 use fairpost_proto::ids::Timestamp;
 use time::PrimitiveDateTime;

@@ -1,4 +1,4 @@
-//! The trust file that lies beside saved logs, so that they can be verified with any older one.
+//! The trust file stored with saved logs, which lets them be verified with any older trust file.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Exchanges of one node's ledger.
+//! Lists the exchanges in one server's ledger.
 
 use fairpost_api::v1::{ExchangeSummary, ListExchangesRequest};
 use fairpost_proto::ids::{Timestamp, Verdict};
@@ -121,7 +121,7 @@ pub async fn list(cluster: &Cluster, list: &List) -> Result<Listed, (String, boo
             exchanges.extend(answer.exchanges.iter().map(Line::new));
             // The log only grows, and so does the place in it.
             if !answer.cursor.is_empty() && answer.cursor <= cursor {
-                return Err((format!("{} does not get on with its list", member.name), true));
+                return Err((format!("the listing from {} makes no progress", member.name), true));
             }
             cursor = answer.cursor;
             if cursor.is_empty() || exchanges.len() >= list.limit as usize {
@@ -136,7 +136,7 @@ pub async fn list(cluster: &Cluster, list: &List) -> Result<Listed, (String, boo
             }
         }
     }
-    Err((format!("nobody answers: {}", silent.join(", ")), true))
+    Err((format!("no server answers: {}", silent.join(", ")), true))
 }
 
 impl Line {

@@ -1,8 +1,8 @@
-//! Exchanges, as the nodes have them.
+//! Inspecting the exchanges that the servers store.
 //!
-//! What a node says is shown as its word. Nodes **differ** if the leaves that they have for an exchange differ, or if some
-//! have one and others, which answered, have none. That one has a token and another has not is no difference: tokens are made
-//! where somebody asks for them.
+//! Each answer is shown as that server's claim. Servers **differ** if their leaves for an exchange differ, or if some
+//! have a leaf and others that answered have none. A token that only some have is not a difference: tokens are created
+//! on demand, by the server that is asked.
 
 mod list;
 mod show;

@@ -1,4 +1,4 @@
-//! One exchange, on all nodes.
+//! Compares one exchange across all servers.
 
 use std::collections::BTreeSet;
 
@@ -256,7 +256,11 @@ fn differences(answers: &[(&str, &ExchangeDetails)]) -> Vec<String> {
     let without: Vec<&str> = without.map(|(node, _)| *node).collect();
     if !without.is_empty() {
         let with: Vec<&str> = with.iter().map(|(node, _)| *node).collect();
-        found.push(format!("{} have a verdict, and {} none", with.join(", "), without.join(", ")));
+        found.push(format!(
+            "{} have a verdict, but there is none on {}",
+            with.join(", "),
+            without.join(", ")
+        ));
     }
     let tokens: BTreeSet<u32> =
         answers.iter().map(|(_, it)| it.token_verdict).filter(|verdict| *verdict > 0).collect();
@@ -288,7 +292,7 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
         if seen.is_empty() {
             return None;
         }
-        return Some(format!("{} saw a receipt, and no entry has recorded it", seen.join(", ")));
+        return Some(format!("{} saw a receipt, but no log entry records it", seen.join(", ")));
     };
     let rounds: Vec<&ExchangeRound> = answers
         .iter()
@@ -298,9 +302,11 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
         let acknowledged: BTreeSet<&str> =
             rounds.iter().flat_map(|round| &round.acknowledged).map(String::as_str).collect();
         return Some(match newest {
-            1 => "a quorum has voted for it; the token is made when a party asks".to_owned(),
+            1 => "a quorum has voted for the verdict; its threshold signature (token) is created when the sender or \
+                recipient requests it".to_owned(),
             _ => format!(
-                "a quorum has voted for round {newest}, and {} of {} have acknowledged it; the token is made when a party asks",
+                "a quorum has voted for round {newest}, and {} of {} have acknowledged it; the threshold signature \
+                 (token) is created when the sender or recipient requests it",
                 acknowledged.len(),
                 view.quorum().q()
             ),
@@ -318,7 +324,9 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
     let promised: Vec<String> = answers
         .iter()
         .filter(|(_, details)| details.promised_round > newest)
-        .map(|(node, details)| format!("{node} has promised round {}", details.promised_round))
+        .map(|(node, details)| {
+            format!("{node} has promised not to vote in rounds before {}", details.promised_round)
+        })
         .collect();
     let list =
         |names: &[&str]| if names.is_empty() { "nobody".to_owned() } else { printable(&names.join(", ")) };

@@ -1,4 +1,4 @@
-//! The reports for people.
+//! Formats the exchange reports as text.
 
 use super::list::Listed;
 use super::show::{NodeView, Outcome, Show};
@@ -10,13 +10,13 @@ use crate::table;
 pub fn show_table(show: &Show) -> String {
     let mut text = format!("exchange  {}\n", show.exchange);
     match show.outcome() {
-        Outcome::Unreached => text.push_str("nobody answered\n"),
+        Outcome::Unreached => text.push_str("no server answered\n"),
         Outcome::NotSearched => text.push_str(&format!(
             "found     not in the epochs that were searched, but {} could not be searched\n",
             numbered(&show.missing_epochs)
         )),
         Outcome::NotFound => text.push_str(&format!(
-            "found     nowhere: {} of {} nodes answered, and none knows of it\n",
+            "found     nowhere: {} of {} servers answered, and none has this exchange\n",
             show.nodes.len(),
             show.nodes.len() + show.unreached.len()
         )),
@@ -34,7 +34,7 @@ fn found(show: &Show) -> String {
         match (show.verdict, show.decided) {
             (Some(verdict), true) => verdict.to_owned(),
             (Some(verdict), false) => format!("{verdict}, provisional: there is no token yet"),
-            (None, _) => "none that the nodes agree on".to_owned(),
+            (None, _) => "the servers do not agree on one".to_owned(),
         }
     );
     if let Some(epoch) = show.epoch {

@@ -1,4 +1,4 @@
-//! Given the nodes' answers, then this outcome, these differences, and why there is no token.
+//! Tests of the outcome, differences and explanation that given server responses produce.
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage};
@@ -83,7 +83,7 @@ fn a_silent_node_and_one_that_differs_are_pointed_out() {
     assert_eq!(show.differences, ["n1 has released as leaf 7, and n2 has refused as leaf 7"]);
 
     let show = shown([Some(answer()), Some(unknown()), Some(answer()), Some(answer())]);
-    assert_eq!(show.differences, ["n1, n3, n4 have a verdict, and n2 none"]);
+    assert_eq!(show.differences, ["n1, n3, n4 have a verdict, but there is none on n2"]);
     assert!(show_table(&show).contains("DIFFERS"));
 }
 
@@ -92,7 +92,7 @@ fn what_nobody_knows_is_not_found_and_nobody_is_nobody() {
     let show = shown([Some(unknown()), None, Some(unknown()), Some(unknown())]);
     assert_eq!((show.outcome(), show.outcome().exit_code()), (Outcome::NotFound, 1));
     let text = show_table(&show);
-    assert!(text.contains("3 of 4 nodes answered, and none knows of it"), "{text}");
+    assert!(text.contains("3 of 4 servers answered, and none has this exchange"), "{text}");
     assert_eq!(shown([None, None, None, None]).outcome().exit_code(), 75);
 }
 
@@ -109,13 +109,13 @@ fn why_there_is_no_token_names_who_voted_and_who_did_not() {
     let why = shown([Some(split), Some(second), None, None]).why_undecided.unwrap();
     assert_eq!(
         why,
-        "round 1 has 2 of 3 votes: n1, n2 voted for it, n3 for something else, the votes of n4 are missing; n2 has promised round 2"
+        "round 1 has 2 of 3 votes: n1, n2 voted for it, n3 for something else, the votes of n4 are missing; n2 has promised not to vote in rounds before 2"
     );
     let why = shown([Some(answer()), None, None, None]).why_undecided.unwrap();
-    assert!(why.starts_with("a quorum has voted for it"), "{why}");
+    assert!(why.starts_with("a quorum has voted for the verdict"), "{why}");
     let seen = ExchangeDetails { stage: ExchangeStage::Seen.into(), ..unknown() };
     let why = shown([Some(seen), Some(unknown()), None, None]).why_undecided.unwrap();
-    assert_eq!(why, "n1 saw a receipt, and no entry has recorded it");
+    assert_eq!(why, "n1 saw a receipt, but no log entry records it");
 }
 
 #[test]
@@ -139,7 +139,10 @@ fn epochs_that_nobody_could_search_are_named() {
     let lost = show([lacking(&[0, 1]), lacking(&[1])]);
     assert_eq!((lost.outcome(), &lost.missing_epochs[..]), (Outcome::NotSearched, &[1][..]));
     let text = show_table(&lost);
-    assert!(text.contains("epoch 1 could not be searched") && !text.contains("none knows"), "{text}");
+    assert!(
+        text.contains("epoch 1 could not be searched") && !text.contains("none has this exchange"),
+        "{text}"
+    );
     assert_eq!(show([lacking(&[0]), lacking(&[1])]).outcome(), Outcome::NotFound);
 
     // A newcomer that is still fetching is no contradiction, and a member that holds the epoch is.

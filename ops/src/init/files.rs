@@ -1,4 +1,4 @@
-//! The files of something new. They go away again unless all of it was made.
+//! Tracks newly created files, and removes them again unless the whole operation succeeds.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;

@@ -1,26 +1,26 @@
-//! A whole cluster for one machine, up to its key: keys and configurations of all nodes, a development CA, an operator,
-//! and the proposal that the operator approved.
+//! Creates everything that a cluster on one machine needs before its key ceremony: the servers' keys and
+//! configurations, a development CA, an operator key, and an approved proposal.
 //!
 //! # Specification
 //!
-//! | file | what it is |
+//! | file | content |
 //! |---|---|
 //! | `cluster.proposal` | the proposal with the operator's approval; public |
-//! | `ca/ca.crt`, `ca/ca.key` | the one trust anchor: a CA for development |
+//! | `ca/ca.crt`, `ca/ca.key` | the only trust anchor: a development CA |
 //! | `operator/operator.key` | the key of the only operator |
-//! | `n1/fairpostd.toml`, … | each node's configuration |
-//! | `n1/identity.key`, `n1/tls.pem`, `n1/node.card`, … | what [`crate::node`] makes |
+//! | `n1/fairpostd.toml`, … | each server's configuration |
+//! | `n1/identity.key`, `n1/tls.pem`, `n1/node.card`, … | see [`crate::node`] |
 //!
-//! The nodes make the cluster's key themselves, in a key ceremony ([`crate::ceremony`]), which adds `cluster.trust` and
-//! each node's `share.toml`.
+//! The servers generate the cluster's key themselves, in a key ceremony ([`crate::ceremony`]), which adds
+//! `cluster.trust` and each server's `share.toml`.
 //!
 //! # Guarantees
 //!
-//! - What is in the folder already is never touched: anything there, and nothing is made (`Files::in_empty`; test
+//! - Existing files are never touched: if the directory is not empty, nothing is created (`Files::in_empty`; test
 //!   `a_second_init_is_refused_and_changes_nothing`).
-//! - If it fails on the way, it takes its own files away again ([`Made`] exists only for a complete cluster; test
+//! - A failure removes the files created so far ([`Made`] exists only for a complete cluster; test
 //!   `a_failed_init_leaves_nothing_behind`).
-//! - The proposal has been read back and checked, as a node would.
+//! - The proposal is read back and validated as a server would.
 
 mod files;
 
@@ -59,7 +59,7 @@ pub enum Error {
     #[error(transparent)]
     Quorum(#[from] quorum::Error),
     /// The ports do not fit below 65536.
-    #[error("{nodes} nodes from base port {base} need ports up to {last}, and the last one is 65535")]
+    #[error("{nodes} servers from base port {base} need ports up to {last}, but the highest port is 65535")]
     Ports {
         /// How many nodes.
         nodes: usize,
@@ -69,7 +69,7 @@ pub enum Error {
         last: usize,
     },
     /// Nobody can connect to this address.
-    #[error("{host} is no address to connect to; give one that this machine has, such as 127.0.0.1")]
+    #[error("clients can't connect to {host}; specify an address of this machine, such as 127.0.0.1")]
     Host {
         /// The address.
         host: IpAddr,
@@ -84,7 +84,8 @@ pub enum Error {
     },
     /// There is something in the folder.
     #[error(
-        "{folder} is not empty (it holds {found}); nothing was changed: choose another folder, or remove this one first"
+        "{folder} is not empty (it contains {found}); nothing was changed: choose another directory, or remove this \
+         one first"
     )]
     NotEmpty {
         /// The folder.
@@ -115,7 +116,7 @@ pub enum Error {
         source: armor::Error,
     },
     /// A node's address is none.
-    #[error("{address:?} is no address: {source}; expected host:port, as n1.example.org:7400")]
+    #[error("{address:?} is not a valid address: {source}; expected host:port, such as n1.example.org:7400")]
     Address {
         /// What was given.
         address: String,

@@ -1,4 +1,4 @@
-//! Which cluster: where its files are, and who asks its members.
+//! Options that select the cluster and the operator key.
 
 use std::env;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 /// How long whoever looks at a screen waits for a member that may be down.
 const GLANCE: Duration = Duration::from_millis(1200);
 
-/// Which cluster to ask, as whom, and how patiently.
+/// Options that select the cluster, the operator key and the request timeout.
 #[derive(Debug, Args)]
 pub(crate) struct WhichCluster {
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(crate) struct WhichCluster {
 
 /// A time in seconds, with a fraction.
 fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is no number of seconds"))?;
+    let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of seconds"))?;
     if !(0.05..=300.0).contains(&seconds) {
         return Err(format!("{text} s; expected 0.05 to 300"));
     }
@@ -46,16 +46,16 @@ impl WhichCluster {
     }
 }
 
-/// Which cluster, and as whom.
+/// Options that select the cluster and the operator key.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Files {
-    /// The folder that `fairpostctl init` made: both files are taken from there [env: FAIRPOSTCTL_DIR].
+    /// A directory created by `fairpostctl init`, with the trust file and operator key [env: FAIRPOSTCTL_DIR].
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// The cluster's trust file [env: FAIRPOSTCTL_CLUSTER].
+    /// The cluster's trust file, which lists its members and public keys [env: FAIRPOSTCTL_CLUSTER].
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster: Option<PathBuf>,
-    /// The operator's key [env: FAIRPOSTCTL_OPERATOR].
+    /// The operator's private key file [env: FAIRPOSTCTL_OPERATOR].
     #[arg(long, value_name = "FILE")]
     pub(crate) operator: Option<PathBuf>,
 }
@@ -102,7 +102,7 @@ impl Files {
     pub(crate) fn file(&self, flags: &str, given: Option<&PathBuf>, name: &str) -> Result<PathBuf, Failure> {
         let in_folder = || Some(self.dir.as_ref()?.join(name));
         let file = given.cloned().or_else(in_folder);
-        file.ok_or_else(|| Failure::usage(format!("name --dir, or {flags}")))
+        file.ok_or_else(|| Failure::usage(format!("specify --dir, or {flags}")))
     }
 }
 

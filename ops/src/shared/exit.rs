@@ -1,4 +1,4 @@
-//! What the command exits with.
+//! Exit codes.
 
 use std::fmt::Display;
 

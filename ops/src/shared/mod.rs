@@ -1,4 +1,4 @@
-//! What several verbs share.
+//! Code shared by several subcommands.
 
 mod cluster;
 mod exit;

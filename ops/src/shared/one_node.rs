@@ -1,4 +1,4 @@
-//! One node, on this machine or elsewhere, and who tells it something.
+//! Options that select one server, local or remote, and the key to authenticate with.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,18 +10,18 @@ use fairpost_ops::{lineage, member};
 
 use super::{AGAIN, ERROR, Failure, Files};
 
-/// Which node.
+/// Options that select one server, local or remote.
 #[derive(Debug, Args)]
 pub(crate) struct OneNode {
-    /// The configuration of a node on this machine.
+    /// The configuration file of a server on this machine.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "cluster", "operator", "member"])]
     pub(crate) config: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) files: Files,
-    /// The member.
+    /// The member's name.
     #[arg(long, value_name = "NAME", required_unless_present = "config")]
     pub(crate) member: Option<String>,
-    /// How many seconds to wait for the node.
+    /// How long to wait for the server, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=300))]
     timeout: u64,
 }

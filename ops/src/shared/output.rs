@@ -1,4 +1,4 @@
-//! What is shown: reports on standard output, and beside them how far something is.
+//! Reports on standard output, and progress on standard error.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -11,10 +11,10 @@ use serde::Serialize;
 /// How often a progress bar is drawn at most.
 const DRAWN: Duration = Duration::from_millis(100);
 
-/// How a report is shown.
+/// The `--output` option.
 #[derive(Debug, Args)]
 pub(crate) struct Output {
-    /// How to show it. The JSON form is stable, and has a version.
+    /// Output format. The JSON format is stable and versioned.
     #[arg(short = 'o', long = "output", value_enum, default_value_t)]
     format: Format,
 }

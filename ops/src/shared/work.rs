@@ -1,4 +1,4 @@
-//! Work that waits for the network, and work that must not be left half done.
+//! Runs async work, and work that must not be interrupted.
 
 use std::io;
 

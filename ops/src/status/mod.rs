@@ -1,8 +1,8 @@
-//! How every member is, and what that means for the cluster.
+//! The status of every member, and the health of the cluster.
 //!
-//! Every member of the newest view is asked, all at once, over TLS that is pinned to its identity. A
-//! member that does not answer in time counts as down. What the answers amount to is for
-//! [`assess`](fairpost_node::telemetry::assess) to say, as for a node's own status page; this module asks and shows.
+//! All members of the newest view are queried concurrently, over TLS pinned to their identities. A member that times
+//! out counts as down. [`assess`](fairpost_node::telemetry::assess) evaluates the answers, as it does for a server's
+//! own status page; this module only queries and formats.
 
 mod probe;
 mod show;

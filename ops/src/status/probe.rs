@@ -1,4 +1,4 @@
-//! Asking the members.
+//! Queries the members' status.
 
 use std::time::Instant;
 

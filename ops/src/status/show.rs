@@ -1,4 +1,4 @@
-//! A report for people.
+//! Formats the status report as text.
 
 use fairpost_node::telemetry::assess::{
     Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, Fetching, Node, Report,
@@ -43,12 +43,13 @@ pub fn table(report: &Report) -> String {
     }
     if let Some(from) = &report.next_epoch_from {
         text.push_str(&format!(
-            "next     what is sealed after {from} is decided by the servers of epoch {}: fairpostctl change fetch\n",
+            "next     mails sealed after {from} are handled by the servers of epoch {}; update the trust file: \
+             fairpostctl change fetch\n",
             report.epoch.saturating_add(1)
         ));
     }
     if let Some(ChangeUnderWay { change, members, last_step, is_stalled }) = &report.change {
-        let state = if *is_stalled { "has stalled" } else { "is under way" };
+        let state = if *is_stalled { "has stalled" } else { "is in progress" };
         text.push_str(&format!(
             "change   {change} {state} at {}; last step at {last_step}\n",
             members.join(", ")
@@ -67,10 +68,13 @@ pub fn table(report: &Report) -> String {
 
 fn hand_over(EarlierEpoch { epoch, until, is_handed_over, shares_left, .. }: &EarlierEpoch) -> String {
     let state = match (is_handed_over, &shares_left[..]) {
-        (false, _) => format!("has not handed over its open mails, which last until {until}"),
-        (true, []) => "has handed its open mails over; all its shares are erased".into(),
+        (false, _) => format!("has not yet transferred its pending mails, which expire by {until}"),
+        (true, []) => "has transferred its pending mails; all its key shares are erased".into(),
         (true, left) => {
-            format!("has handed its open mails over; not known to have erased its share: {}", left.join(", "))
+            format!(
+                "has transferred its pending mails; erasure of the key share is not confirmed by: {}",
+                left.join(", ")
+            )
         }
     };
     format!("earlier  epoch {epoch} {state}\n")
@@ -78,7 +82,7 @@ fn hand_over(EarlierEpoch { epoch, until, is_handed_over, shares_left, .. }: &Ea
 
 fn history(EpochHistory { epoch, holders, verdicts, fetching, .. }: &EpochHistory, members: usize) -> String {
     let mut text = format!(
-        "history  epoch {epoch}: {} of {members} members hold it, {verdicts} verdicts",
+        "history  epoch {epoch}: {} of {members} members store it, {verdicts} verdicts",
         holders.len()
     );
     for Fetching { member, verdicts, expected_verdicts, seconds_left } in fetching {
@@ -98,7 +102,7 @@ pub fn line(report: &Report) -> String {
     let loud = report.alarm_details.iter().find(|alarm| alarm.acknowledged_until.is_none());
     let first = match loud {
         Some(alarm) => format!("; {}", alarm.text),
-        None if report.is_acknowledged() => "; all that is wrong is acknowledged".into(),
+        None if report.is_acknowledged() => "; all alarms are acknowledged".into(),
         None => String::new(),
     };
     format!(
@@ -201,7 +205,10 @@ mod tests {
         let mut report = report((1..=4).map(well).collect(), State::Fine, 4);
         report.next_epoch_from = Some("2026-11-25T09:00:00Z".into());
         let table = table(&report);
-        assert!(table.contains("after 2026-11-25T09:00:00Z is decided by the servers of epoch 1"), "{table}");
+        assert!(
+            table.contains("after 2026-11-25T09:00:00Z are handled by the servers of epoch 1"),
+            "{table}"
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `fairpostctl alarm`: what is wrong, and that operators know of it.
+//! `fairpostctl alarm`: list and acknowledge alarms.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -15,42 +15,44 @@ use crate::shared::{AGAIN, DEGRADED, Failure, Output, WhichCluster, block_on, pr
 /// Seconds in a day.
 const DAY: u64 = 86_400;
 
-/// What is wrong, and that operators know of it.
+/// List and acknowledge alarms.
 #[derive(Debug, Parser)]
 pub(crate) enum Alarm {
-    /// What is wrong now, of which kind it is, and what is acknowledged.
+    /// List active and acknowledged alarms.
     #[command(after_help = "Example:\n  fairpostctl alarm list --dir demo\n\n\
-        Exit codes: 0 nothing alarms that is not acknowledged, 1 error, 2 something does, 64 wrong usage, 75 nobody answered.")]
+        Exit codes: 0 no unacknowledged alarm, 1 error, 2 at least one unacknowledged alarm, 64 wrong usage, 75 no \
+        server answered.")]
     List {
         #[command(flatten)]
         cluster: WhichCluster,
         #[command(flatten)]
         output: Output,
     },
-    /// Say that operators know of an alarm: for a time it is shown as known, and `fairpostctl health --acknowledged` passes over it.
+    /// Acknowledge an alarm for some days: it is shown as known, and `fairpostctl health --acknowledged` ignores it.
     #[command(
-        after_help = "Examples:\n  fairpostctl alarm acknowledge --dir demo n4 --days 90 --comment \"its disks are gone\"\n  \
-        fairpostctl alarm acknowledge --dir demo n2 --alarm disk\n  \
-        fairpostctl alarm acknowledge --dir demo n4 --undo\n\n\
-        It covers this kind of alarm of this member, and nothing else: whatever is new alarms as ever. The members keep it, so all\n\
-        operators see it.\n\n\
-        Exit codes: 0 it counts, 1 error, 2 too few members have taken it, 64 wrong usage, 75 nobody answered."
+        after_help = "Examples:\n  fairpostctl alarm acknowledge --dir demo n4 --days 90 --comment \"its disks are \
+            gone\"\n  fairpostctl alarm acknowledge --dir demo n2 --alarm disk\n  \
+            fairpostctl alarm acknowledge --dir demo n4 --undo\n\n\
+            An acknowledgement covers one kind of alarm on one member; any other alarm still fires. The members \
+            store it, so\nall operators see it.\n\n\
+            Exit codes: 0 in effect, 1 error, 2 too few members stored it, 64 wrong usage, 75 no server answered."
     )]
     Acknowledge {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// The member that it is about; without one, what is about the whole cluster.
+        /// The affected member; omit it for cluster-wide alarms.
         member: Option<String>,
-        /// The kind, as `fairpostctl alarm list` has it; may be given more than once [default: all that the member has now].
+        /// The alarm kind, as shown by `fairpostctl alarm list`; repeatable [default: all of the member's active
+        /// alarms].
         #[arg(long, value_name = "KIND")]
         alarm: Vec<String>,
-        /// For how many days.
+        /// How many days the acknowledgement lasts.
         #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3650))]
         days: u64,
-        /// What others should know: at most 200 characters.
+        /// A note for other operators, at most 200 characters.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         comment: String,
-        /// Have it alarm again.
+        /// Remove the acknowledgement.
         #[arg(long, conflicts_with_all = ["days", "comment"])]
         undo: bool,
     },
@@ -81,20 +83,26 @@ impl Verb for Alarm {
                 let said = block_on(wanted.acknowledge(&cluster, until, &comment))??;
                 for (node, answer) in &said {
                     if let Err(problem) = answer {
-                        writeln!(io::stderr(), "fairpostctl: {node} does not know of it: {problem}")?;
+                        writeln!(
+                            io::stderr(),
+                            "fairpostctl: {node} did not store the acknowledgement: {problem}"
+                        )?;
                     }
                 }
                 if said.iter().all(|(_, answer)| answer.is_err()) {
                     return Ok(AGAIN.into());
                 }
                 if !alarm::counts(cluster.view(), &said) {
-                    let problem = "too few members have taken it: it does not count";
+                    let problem = "too few members stored the acknowledgement, so it is not in effect";
                     return Err(Failure::new(DEGRADED, problem).into());
                 }
                 let kinds: Vec<&str> = wanted.kinds.iter().map(|kind| kind.word()).collect();
                 let whose = member.map(|member| format!(" of {member}")).unwrap_or_default();
-                let done =
-                    if undo { "alarms again".into() } else { format!("is acknowledged for {days} days") };
+                let done = if undo {
+                    "is no longer acknowledged".into()
+                } else {
+                    format!("is acknowledged for {days} days")
+                };
                 print(&format!("{}{whose} {done}\n", kinds.join(", ")))?;
                 Ok(ExitCode::SUCCESS)
             }

@@ -1,4 +1,4 @@
-//! `fairpostctl audit`: the evidence logs of all nodes, verified and compared.
+//! `fairpostctl audit`: verify and compare all members' evidence logs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,31 +17,33 @@ use fairpost_ops::{blame, evidence, settings};
 use crate::Verb;
 use crate::shared::{AGAIN, Bar, Failure, Files, Output, block_on, json, print, runtime, tell};
 
-/// Verify and compare the evidence logs of all nodes, in all epochs.
+/// Verify and compare the evidence logs of all members and epochs.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl audit --dir demo --proofs proofs --report audit.json\n  \
     fairpostctl audit --cluster demo/cluster.trust --evidence n1.evidence n2.evidence\n\n\
-    Exit codes: 0 all logs hold and agree, 1 error, 2 some could not be had or compared, an epoch is missing, or none \
-    was fetched, 4 a log does not hold, nodes contradict each other, or somebody is convicted, 64 wrong usage, 75 nobody answered, or interrupted.")]
+    Exit codes: 0 all logs are valid and agree, 1 error, 2 some logs could not be fetched or compared, an epoch is \
+    missing, or none was fetched, 4 a log is invalid, servers contradict each other, or misconduct is proven, 64 \
+    wrong usage, 75 no server answered, or interrupted.")]
 pub(crate) struct Audit {
     #[command(flatten)]
     files: Files,
     /// How long to wait for a member's answer, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=300))]
     timeout: u64,
-    /// Audit these exported logs or files of a backup, offline, and ask no node: that takes no operator's key.
+    /// Audit these exported logs or backup files offline; no operator key is required.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     evidence: Vec<PathBuf>,
     /// Audit only this epoch [default: all].
     #[arg(long, value_name = "NUMBER", conflicts_with = "evidence")]
     epoch: Option<u32>,
-    /// Keep the fetched logs in this folder, and go on there if an audit was interrupted [default: a temporary one].
+    /// Keep the fetched logs in this directory, and resume an interrupted audit from it [default: a temporary
+    /// directory].
     #[arg(long, value_name = "DIR", conflicts_with = "evidence")]
     keep: Option<PathBuf>,
-    /// Write proofs of misconduct into this folder, for `fairpost verify`.
+    /// Write proofs of misconduct into this directory, for `fairpost verify`.
     #[arg(long, value_name = "DIR")]
     proofs: Option<PathBuf>,
-    /// Write the report to this file as well, as JSON; - is standard output, instead of the table.
+    /// Also write the report to this file as JSON; - writes it to standard output instead of the table.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     #[command(flatten)]
@@ -54,11 +56,11 @@ impl Verb for Audit {
         let trust = settings::read_trust(&files.trust()?)?;
         let (mut report, folder) = if self.evidence.is_empty() {
             files.operator().map_err(|_| {
-                Failure::usage("name the operator's key with --operator, or exported logs with --evidence")
+                Failure::usage("specify an operator key with --operator, or exported logs with --evidence")
             })?;
             let cluster = files.open(Duration::from_secs(self.timeout))?;
             let folder = Folder::new(self.keep.as_deref())
-                .map_err(|error| anyhow!("a folder for the logs can't be made: {error}"))?;
+                .map_err(|error| anyhow!("can't create a directory for the logs: {error}"))?;
             (fetched(&cluster, &folder, self.epoch)?, Some(folder))
         } else {
             let sources = self.evidence.iter().map(|path| {

@@ -1,4 +1,4 @@
-//! `fairpostctl authority`: who certifies people.
+//! `fairpostctl authority`: add or remove trusted CAs.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -9,23 +9,23 @@ use fairpost_ops::change::Edit;
 use crate::Verb;
 use crate::verbs::change::{PROPOSES, Proposing};
 
-/// The authorities that certify people for this cluster.
+/// Add or remove the CAs that the cluster trusts for user certificates.
 #[derive(Debug, Parser)]
 pub(crate) enum Authority {
-    /// Propose that another authority count as well.
+    /// Propose trusting an additional CA.
     #[command(after_help = format!("Example:\n  fairpostctl authority add --cluster cluster.trust --operator ada.key next-ca.crt > cluster.change\n\n{PROPOSES}"))]
     Add {
         #[command(flatten)]
         proposing: Proposing,
-        /// Its certificate.
+        /// The CA's certificate.
         certificate: PathBuf,
     },
-    /// Propose that an authority count no more for what is sealed from then on. Earlier proofs stay valid.
+    /// Propose no longer trusting a CA for new mails. Existing proofs remain valid.
     #[command(after_help = format!("Example:\n  fairpostctl authority remove --cluster cluster.trust --operator ada.key old-ca.crt > cluster.change\n\n{PROPOSES}"))]
     Remove {
         #[command(flatten)]
         proposing: Proposing,
-        /// Its certificate.
+        /// The CA's certificate.
         certificate: PathBuf,
     },
 }

@@ -1,4 +1,4 @@
-//! `fairpostctl backup`: the cluster's evidence, saved while it runs.
+//! `fairpostctl backup`: save, verify and restore the evidence.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,16 +12,16 @@ use crate::Verb;
 use crate::shared::{Bar, DEGRADED, ERROR, Failure, INVALID, Output, WhichCluster, block_on, print, tell};
 use crate::verbs::audit::exit_when_interrupted;
 
-/// Backups of the cluster's evidence: what was decided, with all that proves it. No key, share or other secret is in them.
+/// Save, verify and restore backups of the evidence. Backups contain no keys, shares or other secrets.
 #[derive(Debug, Parser)]
 pub(crate) enum Backup {
-    /// Save what the cluster has decided in all epochs and the directory does not have yet, while it serves on.
+    /// Save an incremental backup of all epochs while the cluster is running.
     #[command(
         after_help = "Example:\n  fairpostctl backup save --cluster cluster.trust --operator ada.key /backup/post\n\n\
-        The folder is made if it is not there. What persons signed is in it: keep it as you keep personal data, and begin a new folder when the time to keep that is \
-        over.\n\n\
-        Exit codes: 0 saved, or nothing is new, 1 error, 2 an epoch is incomplete and all the rest was saved, \
-        64 wrong usage, 75 interrupted, or no server answers: run it again."
+            The directory is created if necessary. It contains statements signed by users: treat it as personal \
+            data, and start a new directory when your retention period ends.\n\n\
+            Exit codes: 0 saved, or nothing is new, 1 error, 2 an epoch is incomplete and all the rest was saved, 64 \
+            wrong usage, 75 interrupted, or no server answers: run it again."
     )]
     Save {
         #[command(flatten)]
@@ -33,39 +33,40 @@ pub(crate) enum Backup {
         /// Save only this epoch [default: all].
         #[arg(long, value_name = "NUMBER")]
         epoch: Option<u32>,
-        /// The backup's folder.
+        /// The backup directory.
         folder: PathBuf,
     },
     /// List what is in a backup, without checking it.
     #[command(after_help = "Example:\n  fairpostctl backup inspect /backup/post")]
     Inspect {
-        /// The backup's folder.
+        /// The backup directory.
         folder: PathBuf,
     },
-    /// Verify a backup, offline: signatures, votes and tokens, and that nothing is missing.
+    /// Verify a backup offline: its signatures and its completeness.
     #[command(after_help = "Example:\n  fairpostctl backup verify --cluster cluster.trust /backup/post\n\n\
-        Exit codes: 0 all of it is valid and complete, 1 error, 2 an epoch is missing or ends early, 4 something is \
-        not valid, 64 wrong usage.")]
+        Exit codes: 0 valid and complete, 1 error, 2 an epoch is missing or ends early, 4 invalid, 64 wrong usage.")]
     Verify {
-        /// The cluster's trust file, from a source that you trust. The backup's own is used if it extends this one.
+        /// The cluster's trust file, from a source that you trust. The one in the backup is used if it extends this
+        /// one.
         #[arg(long, value_name = "FILE", env = "FAIRPOSTCTL_CLUSTER")]
         cluster: PathBuf,
         #[command(flatten)]
         output: Output,
-        /// The backup's folder.
+        /// The backup directory.
         folder: PathBuf,
     },
-    /// Merge the past epochs of a backup into one member's history. The other members fetch them from there.
+    /// Restore the past epochs of a backup on one member. The other members replicate them from it.
     #[command(
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
-        Run it on the server's machine, as the server's user, while the server is off. The backup is verified first.\n\n\
-        Exit codes: 0 restored, 1 error, 64 wrong usage."
+            Run it on the server's machine, as the server's user, while the server is stopped. The backup is \
+            verified first.\n\n\
+            Exit codes: 0 restored, 1 error, 64 wrong usage."
     )]
     Restore {
         /// The server's configuration.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// The backup's folder.
+        /// The backup directory.
         folder: PathBuf,
     },
 }
@@ -144,10 +145,7 @@ async fn save(
 pub(super) fn answers_for(restored: &Restored) -> String {
     let open = match restored.open {
         0 => String::new(),
-        open => format!("; {open} had no token when they were saved, and stay undecided"),
+        open => format!("; {open} had no threshold signature when they were saved, and remain undecided"),
     };
-    format!(
-        "the server answers for {} exchanges of earlier epochs once it is started{open}\n",
-        restored.exchanges
-    )
+    format!("once started, the server serves {} exchanges of earlier epochs{open}\n", restored.exchanges)
 }

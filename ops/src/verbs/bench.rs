@@ -1,4 +1,4 @@
-//! `fairpostctl bench`: how fast a cluster is, and how fast its cryptography would let it be.
+//! `fairpostctl bench`: benchmark a cluster.
 
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
@@ -12,41 +12,42 @@ use fairpost_ops::bench::{self, Error, Options, Progress, Until};
 use crate::Verb;
 use crate::shared::{AGAIN, DEGRADED, ERROR, Failure, Output, WhichCluster};
 
-/// Drive full exchanges through a running cluster, and measure them beside the bound that its cryptography sets.
+/// Benchmark a running cluster, and compare it with the limit that its cryptography sets.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl bench --dir demo --clients 64 --seconds 30\n\n\
-    It fills the cluster with exchanges: use one that was made for this.")]
+    The benchmark fills the cluster with exchanges: use a dedicated test cluster.")]
 pub(crate) struct Bench {
     #[command(flatten)]
     cluster: WhichCluster,
-    /// How many clients ask at once, each for its next exchange as soon as it has the last one.
+    /// Number of concurrent clients, each of which starts its next exchange as soon as the last one completes.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
-    /// Offer so many exchanges a second in an open loop, instead of --clients. What is shed is counted, not retried.
+    /// Offer this many exchanges per second in an open loop, instead of --clients. Shed requests are counted, not
+    /// retried.
     #[arg(long, value_name = "PER_SECOND", conflicts_with_all = ["clients", "exchanges"], value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// For how many seconds.
+    /// Duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// Not for a time, but until so many exchanges are answered.
+    /// Run until this many exchanges complete, instead of for a fixed time.
     #[arg(long, value_name = "NUMBER", conflicts_with = "seconds", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     exchanges: Option<u32>,
-    /// How many seconds the load runs before the clock starts.
+    /// Warm-up time before the measurement starts, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=3600))]
     warm_up: u64,
-    /// How many senders and how many recipients there are, each with a certificate of its own.
+    /// Number of senders, and of recipients, each with its own certificate.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     people: u32,
-    /// Leave out that the sender asks for the proof.
+    /// Skip the sender's request for the proof of delivery.
     #[arg(long)]
     no_proof: bool,
-    /// How many connections to open to each node.
+    /// Number of connections to each server.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=1000))]
     connections: u32,
-    /// The folder with ca.crt and ca.key of an authority that the cluster believes [default: the one in --dir].
+    /// The directory with ca.crt and ca.key of a CA that the cluster trusts [default: the one in --dir].
     #[arg(long, value_name = "DIR")]
     ca: Option<PathBuf>,
-    /// A folder on the nodes' disk, where a synced write is measured [default: --dir].
+    /// A directory on the servers' disk, for measuring fsync latency [default: --dir].
     #[arg(long, value_name = "DIR")]
     disk: Option<PathBuf>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `fairpostctl blame`: whom the nodes blame, with the proofs.
+//! `fairpostctl blame`: accusations of Byzantine behaviour, and their proofs.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -13,19 +13,20 @@ use fairpost_proto::view::View;
 use crate::Verb;
 use crate::shared::{AGAIN, DEGRADED, Failure, Output, WhichCluster, block_on, print};
 
-/// Whom the nodes blame for signing or sending what no honest node does.
+/// List, export and clear accusations of Byzantine behaviour.
 #[derive(Debug, Parser)]
 pub(crate) enum Blame {
-    /// Ask every member whom it blames.
+    /// List the accusations that each member has recorded.
     #[command(after_help = "Example:\n  fairpostctl blame list --dir demo\n\n\
-        Exit codes: 0 nobody is blamed, 1 error, 2 somebody is, or some did not answer, 64 wrong usage, 75 nobody answered.")]
+        Exit codes: 0 no member is blamed, 1 error, 2 a member is blamed, or some servers did not answer, 64 wrong \
+        usage, 75 no server answered.")]
     List {
         #[command(flatten)]
         cluster: WhichCluster,
         #[command(flatten)]
         output: Output,
     },
-    /// Write a proof of misconduct against a member to standard output; `fairpost verify` judges it.
+    /// Write a proof of misconduct against a member to standard output; check it with `fairpost verify`.
     #[command(after_help = "Example:\n  fairpostctl blame export --dir demo n3 > n3.proof\n  \
         fairpost verify --cluster demo/cluster.trust n3.proof")]
     Export {
@@ -34,18 +35,19 @@ pub(crate) enum Blame {
         /// The member's name.
         member: String,
     },
-    /// Have every node forget what it blames a member for, and ask it as all others.
+    /// Clear all accusations against a member on every server, so that it is treated like any other again.
     #[command(after_help = "Example:\n  fairpostctl blame clear --dir demo n3 --yes --cluster-name demo\n\n\
-        Exit codes: 0 every node has, 1 error, 2 some have not, 64 wrong usage, 75 nobody answered.")]
+        Exit codes: 0 cleared on every server, 1 error, 2 not cleared on some servers, 64 wrong usage, 75 no server \
+        answered.")]
     Clear {
         #[command(flatten)]
         cluster: WhichCluster,
         /// The member's name.
         member: String,
-        /// That you mean it.
+        /// Confirm the operation.
         #[arg(long, required = true)]
         yes: bool,
-        /// The cluster's name, so that it is the cluster that you mean.
+        /// The cluster's name, as a guard against acting on the wrong cluster.
         #[arg(long, value_name = "NAME")]
         cluster_name: String,
     },
@@ -67,9 +69,9 @@ impl Verb for Blame {
                 let said = block_on(blame::ask(&cluster, Some(&member)))??;
                 let Some((proof, conviction)) = blame::proof_against(&cluster.trust, &member, &said) else {
                     if said.iter().all(|(_, answer)| answer.is_err()) {
-                        return Err(Failure::new(AGAIN, "nobody answered").into());
+                        return Err(Failure::new(AGAIN, "no server answered").into());
                     }
-                    bail!("no node that answered has a proof that convicts {member}");
+                    bail!("no server that answered has a proof of misconduct against {member}");
                 };
                 let Conviction { culprit, subject, .. } = conviction;
                 writeln!(io::stderr(), "convicts {culprit}: {subject}")?;

@@ -14,20 +14,20 @@ use fairpost_ops::{operator, revocation, settings};
 use crate::Verb;
 use crate::shared::print;
 
-/// A certification authority for development.
+/// Run a certificate authority (CA) for development.
 #[derive(Debug, Parser)]
 pub(crate) enum Ca {
-    /// Make a certification authority for development.
+    /// Create a development CA.
     #[command(after_help = "Example:\n  fairpostctl ca init --dir ca --name \"Example CA\"")]
     Init {
-        /// The folder for ca.crt and ca.key.
+        /// The directory for ca.crt and ca.key.
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// The name in its certificate.
+        /// The subject name of the CA's certificate.
         #[arg(long, default_value = "Fairpost development CA")]
         name: String,
-        /// Bind it to this mail domain, or with a dot in front to all below it: servers and judges believe it for no other address. May be given more
-        /// than once. It takes a cluster of level 2.
+        /// Name-constrain the CA to this mail domain, or with a leading dot to its subdomains; it is trusted for no
+        /// other address. Repeatable. Requires feature level 2.
         #[arg(long = "domain", value_name = "DOMAIN", value_parser = domain)]
         domains: Vec<String>,
     },
@@ -36,25 +36,26 @@ pub(crate) enum Ca {
         after_help = "Example:\n  fairpostctl ca issue --ca demo/ca --address anna@example.org --csr anna.csr > anna.crt"
     )]
     Issue {
-        /// The folder with ca.crt and ca.key.
+        /// The directory with ca.crt and ca.key.
         #[arg(long, value_name = "DIR")]
         ca: PathBuf,
-        /// Whose certificate: one mail address.
+        /// The mail address to certify.
         #[arg(long)]
         address: String,
         /// The certificate request, in PEM or DER.
         #[arg(long, value_name = "FILE")]
         csr: PathBuf,
-        /// For how many days.
+        /// Validity period, in days.
         #[arg(long, default_value_t = 365)]
         days: u32,
     },
-    /// Approve that a certificate of this authority be revoked in a cluster; an operator hands it in with `fairpostctl cert revoke`.
+    /// Approve the revocation of a certificate that this CA issued; an operator submits the approval with `fairpostctl
+    /// cert revoke`.
     #[command(
         after_help = "Example:\n  fairpostctl ca revoke --ca demo/ca --cluster cluster.trust anna.crt > anna.revocation"
     )]
     Revoke {
-        /// The folder with ca.crt and ca.key.
+        /// The directory with ca.crt and ca.key.
         #[arg(long, value_name = "DIR")]
         ca: PathBuf,
         /// The cluster's trust file.
@@ -69,7 +70,8 @@ pub(crate) enum Ca {
 fn domain(text: &str) -> Result<String, String> {
     let (dot, name) = text.strip_prefix('.').map_or(("", text), |name| (".", name));
     let wrong = || {
-        "expected a mail domain such as example.org, or .example.org for all below it; with umlauts as xn--"
+        "expected a mail domain such as example.org, or .example.org for all its subdomains; write internationalized \
+         names in Punycode (xn--)"
             .to_owned()
     };
     let address = Address::parse(&format!("nobody@{}", name.to_ascii_lowercase())).map_err(|_| wrong())?;

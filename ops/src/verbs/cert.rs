@@ -1,4 +1,4 @@
-//! `fairpostctl cert`: until when certificates last, new ones for TLS, and a server's for whoever pins it.
+//! `fairpostctl cert`: certificate expiry, renewal, pinning and revocation.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,37 +16,40 @@ use crate::shared::{
     AGAIN, DEGRADED, ERROR, Failure, Files, Output, PATIENCE, USAGE, WhichCluster, block_on, print,
 };
 
-/// Until when certificates last, and new ones for TLS.
+/// Check certificate expiry, renew or print TLS certificates, and revoke user certificates.
 #[derive(Debug, Parser)]
 pub(crate) enum Cert {
-    /// Until when the certificates of nodes and authorities last.
+    /// Show when the certificates of servers and CAs expire.
     #[command(after_help = "Example:\n  fairpostctl cert expiry --dir demo --within 60\n\n\
-        Exit codes: 0 none ends soon, 1 error, 2 one ends soon or has ended, or a node did not answer, 64 wrong usage.")]
+        Exit codes: 0 none expires soon, 1 error, 2 one expires soon or has expired, or a server did not answer, 64 \
+        wrong usage.")]
     Expiry {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// How many days are too few.
+        /// Warn about certificates that expire within this many days.
         #[arg(long, value_name = "DAYS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(0..=36_500))]
         within: u64,
         #[command(flatten)]
         output: Output,
     },
-    /// Make a new TLS key and certificate for a node on this machine; one that runs shows it at once.
+    /// Create a new TLS key and certificate for a server on this machine; a running server loads them immediately.
     #[command(after_help = "Example:\n  fairpostctl cert renew --config /etc/fairpost/n1/fairpostd.toml\n\n\
-        Connections that are open stay. The identity, which others know the node by, stays as well. The old certificate need not be \
-        there. It stays good: whoever has a copy of the old file can speak as this node.\n\n\
-        Exit codes: 0 the node shows it, 1 error, 64 wrong usage, 75 the node does not run: it shows it when it starts.")]
+        Open connections and the server's identity key are not affected. The old certificate need not exist. It is \
+        not revoked: anyone with a copy of the old file can impersonate this server.\n\n\
+        Exit codes: 0 the server uses the new certificate, 1 error, 64 wrong usage, 75 the server is not running, \
+        and will use it when it starts.")]
     Renew {
         /// The configuration file.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
-    /// Print the TLS certificate that a server shows (PEM), checked against the trust file: for clients that pin it.
+    /// Print a server's TLS certificate (PEM), verified against the trust file, for clients that pin it.
     #[command(after_help = "Examples:\n  fairpostctl cert show --cluster cluster.trust n1 > n1.pem\n  \
         fairpostctl cert show --config /etc/fairpost/n1/fairpostd.toml > n1.pem\n\n\
-        It takes no operator's key. Have the certificate as your client's only root, and one of the names in it as the server's. It \
-        is another one after each `fairpostctl cert renew`.\n\n\
-        Exit codes: 0 printed, 1 error, also where another than the member answers, 64 wrong usage, 75 the member does not answer.")]
+        No operator key is required. Configure the certificate as your client's only trusted root, and one of its \
+        names as the server name. It changes with each `fairpostctl cert renew`.\n\n\
+        Exit codes: 0 printed, 1 error, including a different server answering at that address, 64 wrong usage, 75 \
+        the member does not answer.")]
     Show {
         /// The member's name.
         #[arg(value_name = "NODE", required_unless_present = "config")]
@@ -57,27 +60,30 @@ pub(crate) enum Cert {
         /// How long to wait for the member's answer, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=300))]
         timeout: u64,
-        /// Ask nobody: take it from the file of the node on this machine that has this configuration.
+        /// Read the certificate from disk instead, for the local server with this configuration file.
         #[arg(long, value_name = "FILE", conflicts_with = "node")]
         config: Option<PathBuf>,
     },
-    /// Revoke a person's certificate: from now on the cluster records nothing new that it vouches for. What is on record stands.
+    /// Revoke a user's certificate: the cluster accepts no new statements signed with it. Existing records remain
+    /// valid.
     #[command(
         after_help = "Examples:\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt\n  \
-        fairpostctl cert revoke --cluster cluster.trust --operator ben.key --only-approve anna.crt > ben.revocation\n  \
-        fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt ben.revocation\n  \
-        fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt authority.crl\n\n\
-        As many operators have to approve it as a change, or the authority that issued the certificate: by its revocation list (CRL) with the \
-        certificate in it, or by `fairpostctl ca revoke`.\n\n\
-        Exit codes: 0 revoked, 1 error, 2 too few have approved it or the list does not revoke it, 64 wrong usage, 75 no server answers."
+            fairpostctl cert revoke --cluster cluster.trust --operator ben.key --only-approve anna.crt > \
+            ben.revocation\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt \
+            ben.revocation\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt \
+            authority.crl\n\n\
+            A revocation needs as many operator approvals as a reconfiguration, or the approval of the issuing CA: a \
+            CRL that lists the certificate, or the output of `fairpostctl ca revoke`.\n\n\
+            Exit codes: 0 revoked, 1 error, 2 too few approvals, or the CRL does not list the certificate, 64 wrong \
+            usage, 75 no server answers."
     )]
     Revoke {
         #[command(flatten)]
         files: Files,
-        /// Approve it, and print that for whoever revokes the certificate.
+        /// Only print this operator's approval, for the operator who submits the revocation.
         #[arg(long)]
         only_approve: bool,
-        /// The certificate, and what others have approved, or its authority's revocation list.
+        /// The certificate, followed by other operators' approvals or the issuing CA's CRL.
         #[arg(required = true)]
         parts: Vec<PathBuf>,
     },
@@ -98,11 +104,13 @@ impl Verb for Cert {
             Self::Renew { config } => {
                 let renewing = cert::renew(&config, operator::now(), Duration::from_secs(10));
                 let renewed = block_on(renewing)??;
-                let end = renewed.not_after.map(|end| format!(", which ends at {end}")).unwrap_or_default();
-                print(&format!("there is a new certificate{end}\n"))?;
+                let end =
+                    renewed.not_after.map(|end| format!(", which expires at {end}")).unwrap_or_default();
+                print(&format!("created a new certificate{end}\n"))?;
                 if let Some(problem) = renewed.not_shown {
-                    let problem =
-                        format!("the node does not show it yet, and will when it starts: {problem}");
+                    let problem = format!(
+                        "the server has not loaded the new certificate, and will when it starts: {problem}"
+                    );
                     return Err(Failure::new(AGAIN, problem).into());
                 }
                 Ok(ExitCode::SUCCESS)
@@ -115,7 +123,7 @@ impl Verb for Cert {
                         let trust = block_on(newest_trust(settings::read_trust(&cluster)?, PATIENCE))?;
                         cert::ask(trust.view(), &node, Duration::from_secs(timeout))
                     }
-                    _ => return Err(Failure::usage("name --cluster and a node, or --config").into()),
+                    _ => return Err(Failure::usage("specify --cluster and a member, or --config").into()),
                 };
                 print(&shown.map_err(|error| {
                     let code = match error {
@@ -140,7 +148,7 @@ fn revoke(files: &Files, only_approve: bool, parts: &[PathBuf]) -> anyhow::Resul
     );
     let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
     let read = revocation::read_all(parts, trust.cluster())?;
-    let mut approved = read.ok_or_else(|| Failure::usage("name a certificate"))?;
+    let mut approved = read.ok_or_else(|| Failure::usage("specify a certificate"))?;
     if !approved.has_crl() {
         approved.approve(&key);
     }
@@ -175,7 +183,10 @@ fn revoke(files: &Files, only_approve: bool, parts: &[PathBuf]) -> anyhow::Resul
         print(&match block_on(revocation::revoke(before, &operator, &approved))? {
             Ok(()) => format!("and in epoch {epoch}\n"),
             Err(problem) => {
-                format!("not in epoch {epoch}, which may still decide what was sealed then: {problem}\n")
+                format!(
+                    "not revoked in epoch {epoch}, which may still decide mails that were sealed during it: \
+                    {problem}\n"
+                )
             }
         })?;
     }

@@ -1,4 +1,4 @@
-//! `fairpostctl change`: other servers, other rules, or new shares.
+//! `fairpostctl change`: reconfiguration.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -19,133 +19,143 @@ use fairpost_proto::trust::Trust;
 use crate::Verb;
 use crate::shared::{AGAIN, ERROR, Failure, Files, Output, PATIENCE, USAGE, block_on, print};
 
-/// Other servers, other rules, or new shares for the same servers. The cluster keeps its key and its id, and all proofs stay good.
+/// Reconfigure the cluster: its members, parameters or key shares. The cluster keeps its key and id, and all proofs
+/// remain valid.
 #[derive(Debug, Parser)]
 pub(crate) enum Change {
-    /// Write a change, which nobody has approved yet, to standard output.
-    #[command(after_help = "Example:\n  fairpostctl change new --cluster cluster.trust \
-        --card n1-next.card --card n2-next.card --card n3-next.card --card n5.card > cluster.change\n\n\
-        The cards are those of all servers of the next epoch, made by `fairpostctl node init`, for old members with --after. What is not named stays as \
-        it is.")]
+    /// Write an unapproved change file, which describes a reconfiguration, to standard output.
+    #[command(
+        after_help = "Example:\n  fairpostctl change new --cluster cluster.trust --card n1-next.card --card \
+        n2-next.card --card n3-next.card --card n5.card > cluster.change\n\n\
+        Pass the card of every server of the next epoch, as printed by `fairpostctl node init` (with --after for \
+        existing members). Settings that you omit are unchanged."
+    )]
     New {
         #[command(flatten)]
         files: Files,
-        /// The card of each server of the next epoch.
+        /// The card of each server of the next epoch, as printed by `fairpostctl node init`.
         #[arg(long = "card", value_name = "FILE", required = true)]
         cards: Vec<PathBuf>,
-        /// How many of the servers may be compromised [default: as many as so many stand].
+        /// Number of Byzantine servers to tolerate [default: the maximum for the cluster size].
         #[arg(long)]
         faults: Option<usize>,
-        /// The public keys of all operators from then on, PEM [default: the same].
+        /// The public keys of all operators after the change, PEM [default: unchanged].
         #[arg(long = "operator-key", value_name = "FILE")]
         operators: Vec<PathBuf>,
-        /// How many operators must agree from then on [default: the same, or more than half of new ones].
+        /// Number of operator approvals required after the change [default: unchanged, or a majority of the new
+        /// operators].
         #[arg(long, value_name = "K")]
         agreeing: Option<u64>,
-        /// The certificates of all authorities from then on [default: the same].
+        /// The certificates of all trusted CAs after the change [default: unchanged].
         #[arg(long = "anchor", value_name = "FILE")]
         anchors: Vec<PathBuf>,
-        /// Too few servers are left to decide: a time after which none of them has run, such as 2026-06-01T12:00:00Z, or how long ago, such as 2h. What was sealed
-        /// until then, and has no verdict, never gets one.
+        /// Recover from permanent loss of quorum. The value is a time after which none of the old servers has run, such
+        /// as 2026-06-01T12:00:00Z, or an age, such as 2h. Mails sealed before then that have no verdict never get one.
         #[arg(long, value_name = "TIME", value_parser = evidence::parse_time)]
         loss: Option<Timestamp>,
-        /// For how many days the change may be applied.
+        /// Number of days until the change expires if it is not applied.
         #[arg(long, value_name = "DAYS", default_value_t = 7, value_parser = clap::value_parser!(u64).range(1..=365))]
         days: u64,
     },
-    /// Show what a change says, and who has approved it.
+    /// Show the contents of a change file, and who has approved it.
     #[command(after_help = "Example:\n  fairpostctl change show --cluster cluster.trust cluster.change")]
     Show {
         #[command(flatten)]
         files: Files,
         #[command(flatten)]
         output: Output,
-        /// The change.
+        /// The change file.
         file: PathBuf,
     },
-    /// Approve a change: adds an operator's signature to the file, and shows what was approved.
+    /// Approve a change: add this operator's signature to the file, and show what was approved.
     #[command(
         after_help = "Example:\n  fairpostctl change approve --cluster cluster.trust --operator ada.key cluster.change"
     )]
     Approve {
         #[command(flatten)]
         files: Files,
-        /// The change.
+        /// The change file.
         file: PathBuf,
     },
-    /// Put the approvals of several copies together, on standard output.
+    /// Merge the approvals from several copies of a change file, and write the result to standard output.
     #[command(
         after_help = "Example:\n  fairpostctl change merge from-ada.change from-ben.change > cluster.change"
     )]
     Merge {
-        /// The copies.
+        /// The copies of the change file.
         #[arg(required = true)]
         copies: Vec<PathBuf>,
     },
-    /// Lead the cluster to its next epoch, and write the new trust file.
-    #[command(after_help = "Example:\n  \
-        fairpostctl change apply --cluster cluster.trust --operator ada.key cluster.change\n\n\
-        New members must run, and a quorum of the present ones. The cluster serves on meanwhile. It waits while the \
-        members that leave are needed for the history. Until it is done it can be run again, and goes on where it was. Exit codes: 0 done, 1 it can't be \
-        applied, 64 wrong usage, 75 it waits for somebody.")]
+    /// Apply an approved change: start the cluster's next epoch, and write the new trust file.
+    #[command(
+        after_help = "Example:\n  fairpostctl change apply --cluster cluster.trust --operator ada.key \
+        cluster.change\n\n\
+        The new members and a quorum of the current ones must be running. The cluster stays available throughout. \
+        The command waits until the remaining members store enough copies of past epochs. If interrupted, rerun it \
+        to resume. Exit codes: 0 done, 1 it can't be applied, 64 wrong usage, 75 waiting for a server."
+    )]
     Apply {
         #[command(flatten)]
         files: Files,
-        /// Where the new trust file goes [default: in the place of the old one].
+        /// Where to write the new trust file [default: overwrite the old one].
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
-        /// Only say which servers are there for it, who is missing, and what it will cost. Nothing is changed.
+        /// Only report which servers are available or missing, and the expected cost. Nothing is changed.
         #[arg(long)]
         dry_run: bool,
-        /// Also remove members while too few others hold the history: what only they hold may be lost.
+        /// Remove members even if too few others store the past epochs. Data that only they have may be lost.
         #[arg(long)]
         force: bool,
         /// How long to wait for servers, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
-        /// The change.
+        /// The change file.
         file: PathBuf,
     },
-    /// Ask the cluster for its newest trust file, and put that in the place of yours. It has to be of the same cluster, by its key.
-    #[command(
-        after_help = "Example:\n  fairpostctl change fetch --cluster cluster.trust\n\nExit codes: 0 the file is the newest that any server has, 1 it can't be read or written, 64 wrong usage."
-    )]
+    /// Replace your trust file with the cluster's newest one, after verifying that it has the same cluster key.
+    #[command(after_help = "Example:\n  fairpostctl change fetch --cluster cluster.trust\n\n\
+            Exit codes: 0 the trust file is up to date, 1 it can't be read or written, 64 wrong usage.")]
     Fetch {
         #[command(flatten)]
         files: Files,
     },
-    /// Have the servers never carry out a change, also if it is approved. That is too late once one of them has signed the next view.
+    /// Cancel a change, even an approved one. This is no longer possible once a server has signed the new
+    /// configuration.
     #[command(
-        after_help = "Example:\n  fairpostctl change cancel --cluster cluster.trust --operator ada.key cluster.change\n\n\
-        Exit codes: 0 it can't be applied any more, 1 it can't be cancelled, 64 wrong usage, 75 too few servers answer: run it again."
+        after_help = "Example:\n  fairpostctl change cancel --cluster cluster.trust --operator ada.key \
+            cluster.change\n\n\
+            Exit codes: 0 cancelled, 1 it can't be cancelled, 64 wrong usage, 75 too few servers answer: run it \
+            again."
     )]
     Cancel {
         #[command(flatten)]
         files: Files,
-        /// The change.
+        /// The change file.
         file: PathBuf,
     },
 }
 
-/// What every verb takes that proposes a change.
+/// Options shared by all subcommands that propose a change.
 #[derive(Debug, Args)]
 pub(crate) struct Proposing {
     #[command(flatten)]
     files: Files,
-    /// How many of the servers may be compromised from then on [default: the same; for more or fewer servers as many as they stand].
+    /// Number of Byzantine servers to tolerate after the change [default: unchanged, or the maximum if the cluster size
+    /// changes].
     #[arg(long)]
     faults: Option<usize>,
-    /// How many operators must agree from then on [default: the same].
+    /// Number of operator approvals required after the change [default: unchanged].
     #[arg(long, value_name = "K")]
     agreeing: Option<u64>,
-    /// For how many days the change may be applied.
+    /// Number of days until the change expires if it is not applied.
     #[arg(long, value_name = "DAYS", default_value_t = 7, value_parser = clap::value_parser!(u64).range(1..=365))]
     days: u64,
 }
 
 /// What is to be said of them all.
-pub(crate) const PROPOSES: &str = "The change goes to standard output; nothing happens yet. Operators approve it with `fairpostctl change approve`, and `fairpostctl \
-change apply` carries it out while the cluster serves on.";
+pub(crate) const PROPOSES: &str = "This only writes the proposed reconfiguration (a change file) to standard output. \
+    Operators approve it with `fairpostctl change approve`, and `fairpostctl change apply` carries it out while the \
+    cluster stays available.";
 
 impl Proposing {
     /// Writes the change that differs so.
@@ -178,7 +188,7 @@ impl Verb for Change {
                 let until = operator::now().plus(Span::from_seconds(days * 86_400));
                 if let Some(loss) = loss.filter(|loss| *loss > operator::now()) {
                     return Err(Failure::usage(format!(
-                        "--loss {loss} is still to come: nobody knows until when a server will run"
+                        "--loss {loss} is in the future: specify a time after which none of the lost servers has run"
                     ))
                     .into());
                 }
@@ -231,10 +241,10 @@ fn fetch(path: &Path) -> anyhow::Result<String> {
     let newest = block_on(cluster::latest_trust(trust.clone()))??;
     let (epoch, before) = (newest.view().epoch(), trust.view().epoch());
     if epoch == before {
-        return Ok(format!("No server knows of an epoch after {epoch}: {} stays.\n", path.display()));
+        return Ok(format!("No server knows of an epoch after {epoch}: {} is up to date.\n", path.display()));
     }
     write_trust(path, &newest)?;
-    Ok(format!("{} leads to epoch {epoch} now, and led to {before}.\n", path.display()))
+    Ok(format!("Updated {} to epoch {epoch}, from epoch {before}.\n", path.display()))
 }
 
 fn write_trust(path: &Path, trust: &Trust) -> anyhow::Result<()> {
@@ -251,7 +261,7 @@ fn cancel(files: &Files, file: &Path) -> anyhow::Result<ExitCode> {
     for (name, said) in &said {
         let line = match said {
             Ok(false) => "cancelled",
-            Ok(true) => "too late: it has signed the next view",
+            Ok(true) => "too late: it has already signed the new configuration",
             Err(problem) => problem,
         };
         (done, signed) = (done + usize::from(*said == Ok(false)), signed || *said == Ok(true));
@@ -261,8 +271,16 @@ fn cancel(files: &Files, file: &Path) -> anyhow::Result<ExitCode> {
     if done > quorum.n() - quorum.q() + quorum.f() {
         return Ok(ExitCode::SUCCESS);
     }
-    let advice = if signed { "apply it to its end" } else { "run this again when more servers answer" };
-    Err(Failure::new(if signed { ERROR } else { AGAIN }, format!("it can still be applied: {advice}")).into())
+    let advice = if signed {
+        "finish it with `fairpostctl change apply`"
+    } else {
+        "run this again when more servers answer"
+    };
+    Err(Failure::new(
+        if signed { ERROR } else { AGAIN },
+        format!("the change is not cancelled, and can still be applied: {advice}"),
+    )
+    .into())
 }
 
 /// Says who is there for a change.
@@ -273,7 +291,8 @@ fn look(files: &Files, timeout: Duration, force: bool, file: &Path) -> anyhow::R
     let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
     let (lines, is_ready) = block_on(Box::pin(change::check(&plan, &operator)))??;
     print(
-        &(lines.join("\n") + if is_ready { "\nit can be applied\n" } else { "\nit would have to wait\n" }),
+        &(lines.join("\n")
+            + if is_ready { "\nthe change can be applied\n" } else { "\nthe change can't be applied yet\n" }),
     )?;
     Ok(if is_ready { ExitCode::SUCCESS } else { AGAIN.into() })
 }
@@ -302,14 +321,15 @@ fn apply(
     let (next, before) = (view.epoch(), trust.view().epoch());
     if change.change().loss().is_some() {
         return Ok(format!(
-            "What is sealed from {from} on is decided by the servers of epoch {next}. No server of epoch {before} may run again: `fairpostctl backup restore` on \
-             one member brings back what was decided.\nThe new trust file is {}; the old one stays good.\n",
+            "Mails sealed from {from} on are handled by the servers of epoch {next}. No server of epoch {before} may \
+             run again: `fairpostctl backup restore` on one member restores the earlier verdicts.\nThe new trust \
+             file is {}; the old one remains valid.\n",
             out.display()
         ));
     }
     Ok(format!(
-        "What is sealed from {from} on is decided by the servers of epoch {next}. Members that have left can be switched off \
-         once `fairpostctl health` says fine.\nThe new trust file is {}; the old one stays good.\n",
+        "Mails sealed from {from} on are handled by the servers of epoch {next}. Members that have left can be shut \
+         down once `fairpostctl health` says fine.\nThe new trust file is {}; the old one remains valid.\n",
         out.display()
     ))
 }

@@ -1,4 +1,4 @@
-//! `fairpostctl completions`: for shells.
+//! `fairpostctl completions`: shell completions.
 
 use std::process::ExitCode;
 
@@ -8,11 +8,11 @@ use clap_complete::{Shell, generate};
 use crate::shared::print;
 use crate::{Verb, command};
 
-/// Print completions for a shell.
+/// Print shell completions.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl completions bash > /etc/bash_completion.d/fairpostctl")]
 pub(crate) struct Completions {
-    /// Which shell.
+    /// The shell to generate completions for.
     shell: Shell,
 }
 

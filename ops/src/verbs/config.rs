@@ -1,4 +1,4 @@
-//! `fairpostctl config`: a node's configuration, explained and checked.
+//! `fairpostctl config`: a server's configuration, explained and checked.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -11,22 +11,22 @@ use fairpost_ops::{lineage, startup};
 use crate::Verb;
 use crate::shared::{Output, print};
 
-/// A node's configuration.
+/// Show or validate a server's configuration.
 #[derive(Debug, Parser)]
 pub(crate) enum Config {
-    /// Show a node's configuration, and where each value comes from.
+    /// Show a server's configuration, and where each value comes from.
     #[command(after_help = "Example:\n  fairpostctl config show --effective --config demo/n1/fairpostd.toml")]
     Show {
         /// The configuration file.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// Every value in force, defaults as well. (The JSON form always has them all.)
+        /// Include default values. The JSON output always includes them.
         #[arg(long)]
         effective: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Check a node's configuration, and that the files it names go together.
+    /// Validate a server's configuration, and check that the files it refers to are consistent.
     #[command(after_help = "Example:\n  fairpostctl config validate --config demo/n1/fairpostd.toml")]
     Validate {
         /// The configuration file.
@@ -45,7 +45,7 @@ impl Verb for Config {
                 for config in lineage::running(&config)? {
                     let valid = startup::validate(&config)?;
                     let without = Paths::new(&valid).is_without_share(&valid);
-                    let without = if without { "; it has no share, and signs nothing" } else { "" };
+                    let without = if without { "; it has no key share, so it will not sign" } else { "" };
                     print(&format!(
                         "{}: node {} is ready to start{without}\n",
                         config.display(),

@@ -1,4 +1,4 @@
-//! `fairpostctl debug`: for whoever helps.
+//! `fairpostctl debug`: support bundles and log filters.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,38 +13,37 @@ use super::doctor::Patient;
 use crate::Verb;
 use crate::shared::{Failure, INTERRUPTED, OneNode, block_on, print};
 
-/// For whoever helps.
+/// Collect a support bundle, or change a server's log level.
 #[derive(Debug, Parser)]
 pub(crate) enum Debug {
-    /// Put how nodes and cluster are into one file, without secrets and mail addresses.
+    /// Write the state of the servers and the cluster to a tar file, with secrets and mail addresses redacted.
     #[command(after_help = "Examples:\n  fairpostctl debug bundle --dir demo --out bundle.tar\n  \
         journalctl -u fairpostd@n1 --since -2h > n1.log\n  \
         fairpostctl debug bundle --config /etc/fairpost/n1/fairpostd.toml --log n1.log --out bundle.tar\n\n\
-        Look into it before you send it: tar xf bundle.tar")]
+        Review the bundle before you send it: tar xf bundle.tar")]
     Bundle {
         #[command(flatten)]
         patient: Patient,
-        /// A log file; may be given more than once. Of a long one the end is taken.
+        /// A log file to include; repeatable. Only the tail of a long file is included.
         #[arg(long, value_name = "FILE")]
         log: Vec<PathBuf>,
-        /// The new file.
+        /// The file to create.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Show what a node logs, or have it log something else until it is started again.
-    #[command(
-        after_help = "Examples:\n  fairpostctl debug log --dir demo --member n2 info,fairpost_node::consensus=debug\n  \
-        fairpostctl debug log --config /etc/fairpost/n1/fairpostd.toml --reset\n\n\
-        On the node's own machine its identity key is enough; from elsewhere it takes an operator's.\n\n\
-        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the node does not answer."
-    )]
+    /// Show a server's log filter, or change it until the next restart.
+    #[command(after_help = "Examples:\n  fairpostctl debug log --dir demo --member n2 \
+            info,fairpost_node::consensus=debug\n  fairpostctl debug log --config /etc/fairpost/n1/fairpostd.toml \
+            --reset\n\n\
+            On the server's machine its identity key is sufficient; remote use requires an operator key.\n\n\
+            Exit codes: 0 done, 1 error, 64 wrong usage, 75 the server does not answer.")]
     Log {
         #[command(flatten)]
         node: OneNode,
-        /// A level, or levels by part, as for `fairpostd run --log` [default: only show it].
+        /// A log level, or levels per module, as for `fairpostd run --log` [default: only show the current filter].
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         filter: Option<String>,
-        /// Have it log again what it was started with.
+        /// Restore the log filter that the server was started with.
         #[arg(long, conflicts_with = "filter")]
         reset: bool,
     },
@@ -89,7 +88,7 @@ fn bundle(patient: &Patient, logs: Vec<PathBuf>, out: PathBuf) -> anyhow::Result
             made = making => Some(made),
         }
     })?;
-    let names = made.ok_or_else(|| Failure::new(INTERRUPTED, "interrupted: there is no bundle"))??;
+    let names = made.ok_or_else(|| Failure::new(INTERRUPTED, "interrupted: no bundle was written"))??;
     print(&format!("{} has {} files:\n  {}\n", options.out.display(), names.len(), names.join("\n  ")))?;
     Ok(())
 }

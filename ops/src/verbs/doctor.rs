@@ -1,4 +1,4 @@
-//! `fairpostctl doctor`, and what else looks at nodes from all sides.
+//! `fairpostctl doctor`, and the options that it shares with `debug bundle`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -12,27 +12,26 @@ use fairpost_ops::operator;
 use crate::Verb;
 use crate::shared::{DEGRADED, Failure, Files, Output, block_on};
 
-/// Look for what is wrong with a node, its machine or its cluster, and say what to do about it.
+/// Diagnose problems with a server, its machine or its cluster, and suggest fixes.
 #[derive(Debug, Parser)]
-#[command(
-    after_help = "Examples:\n  fairpostctl doctor --config /etc/fairpost/n1/fairpostd.toml\n  fairpostctl doctor --dir demo --all\n\n\
-    Nothing is changed.\n\n\
-    Exit codes: 0 nothing is wrong, 1 error, 2 something is, 64 wrong usage."
-)]
+#[command(after_help = "Examples:\n  fairpostctl doctor --config /etc/fairpost/n1/fairpostd.toml\n  \
+        fairpostctl doctor --dir demo --all\n\n\
+        Nothing is changed.\n\n\
+        Exit codes: 0 no problems, 1 error, 2 problems found, 64 wrong usage.")]
 pub(crate) struct Doctor {
     #[command(flatten)]
     patient: Patient,
-    /// Show also what is as it should be.
+    /// Also show the checks that passed.
     #[arg(long)]
     all: bool,
     #[command(flatten)]
     output: Output,
 }
 
-/// What is looked at by the doctor, and put into a bundle.
+/// Options that select what `doctor` checks and `debug bundle` collects.
 #[derive(Debug, Args)]
 pub(crate) struct Patient {
-    /// The configuration of a node on this machine; may be given more than once [default: those in --dir].
+    /// The configuration of a server on this machine; repeatable [default: those in --dir].
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
     #[command(flatten)]
@@ -56,7 +55,7 @@ impl Patient {
         let cluster = self.cluster()?.map(|(trust, operator)| Cluster::open(&trust, &operator, patience));
         let (cluster, configs) = (cluster.transpose()?, self.configs());
         if configs.is_empty() && cluster.is_none() {
-            let problem = "there is neither a configuration nor a cluster to look at: name --config, --dir, or --cluster and --operator";
+            let problem = "nothing to check: specify --config, --dir, or --cluster and --operator";
             return Err(Failure::usage(problem).into());
         }
         Ok(Subject { configs, cluster, patience })
@@ -89,7 +88,7 @@ impl Patient {
         };
         let operator = file(&files.operator, "operator/operator.key");
         if self.files.cluster.is_some() && operator.is_none() {
-            return Err(Failure::usage("--cluster takes --operator as well"));
+            return Err(Failure::usage("--cluster requires --operator"));
         }
         Ok(file(&files.cluster, "cluster.trust").zip(operator))
     }

@@ -1,4 +1,4 @@
-//! `fairpostctl evidence`: a node's evidence log, taken to a file and verified there.
+//! `fairpostctl evidence`: export and verify an evidence log.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -12,36 +12,38 @@ use fairpost_ops::settings;
 use crate::Verb;
 use crate::shared::{Bar, DEGRADED, Failure, INVALID, Output, WhichCluster, block_on};
 
-/// A node's evidence log: take it to a file, and verify it there.
+/// Export a server's evidence log, or verify an exported one.
 #[derive(Debug, Parser)]
 pub(crate) enum Evidence {
-    /// Take a node's whole evidence log to a file. What persons signed is in it: keep it as you keep personal data.
+    /// Export a server's evidence log to a file. It contains statements signed by users: treat it as personal data.
     #[command(
         after_help = "Example:\n  fairpostctl evidence export --dir demo --node n2 --out n2.evidence\n\n\
-        An export that was interrupted leaves n2.evidence.part. The same command goes on where it stopped.\n\n\
-        Exit codes: 0 all is in the file, 1 error, 64 wrong usage, 75 interrupted, or the node does not answer: run it again."
+            An export that was interrupted leaves n2.evidence.part. Rerun the same command to resume.\n\n\
+            Exit codes: 0 complete, 1 error, 64 wrong usage, 75 interrupted, or the server does not answer: run it \
+            again."
     )]
     Export {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// The node [default: the first that answers].
+        /// The server to export from [default: the first that answers].
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
-        /// The epoch whose log it is [default: the newest].
+        /// The epoch to export [default: the newest].
         #[arg(long, value_name = "NUMBER")]
         epoch: Option<u32>,
         /// The file to write; - is standard output.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// Begin with the entry that holds the leaf with this index: the size of the log that you have already.
+        /// Start at the entry that contains the leaf with this index. For an incremental export, pass the size of the
+        /// log that you already have.
         #[arg(long, value_name = "SIZE", default_value_t = 0)]
         from: u64,
     },
     /// Verify an exported evidence log, offline.
     #[command(
         after_help = "Example:\n  fairpostctl evidence verify n2.evidence --cluster demo/cluster.trust\n\n\
-        Exit codes: 0 nothing in it is wrong, 1 error, 2 not verified: the trust file is older than the log, 4 \
-        something is wrong, 64 wrong usage."
+            Exit codes: 0 valid, 1 error, 2 not verified: the trust file is older than the log, 4 invalid, 64 wrong \
+            usage."
     )]
     Verify {
         /// The file; - is standard input.
@@ -75,8 +77,10 @@ impl Verb for Evidence {
                     }
                     exported => exported.map_err(|error| Failure::new(error.exit_code(), error))?,
                 };
-                let resumed =
-                    done.resumed.map(|size| format!(", of which {size} were there")).unwrap_or_default();
+                let resumed = done
+                    .resumed
+                    .map(|size| format!(", of which {size} were already downloaded"))
+                    .unwrap_or_default();
                 let _ = writeln!(
                     io::stderr(),
                     "{}: {} leaves{resumed}, up to entry {} of epoch {}; {} bytes",

@@ -1,4 +1,4 @@
-//! `fairpostctl exchange`: exchanges, as the nodes have them.
+//! `fairpostctl exchange`: list and inspect exchanges.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -11,52 +11,52 @@ use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use crate::Verb;
 use crate::shared::{AGAIN, ERROR, Failure, Output, USAGE, WhichCluster, block_on};
 
-/// Exchanges, as the nodes have them.
+/// List or inspect exchanges (an exchange is one certified mail).
 #[derive(Debug, Parser)]
 pub(crate) enum Exchange {
-    /// Ask every member what it has of one exchange, in any epoch.
+    /// Show every member's record of one exchange, from any epoch.
     #[command(after_help = "Example:\n  fairpostctl exchange show --dir demo 3b0c…e1\n\n\
-        Exit codes: 0 all that answered agree, 1 error or not found, 2 nodes differ or are silent, or an epoch could not be \
-        searched, 64 wrong usage, \
-        75 nobody answered.")]
+        Exit codes: 0 all that answered agree, 1 error or not found, 2 servers disagree or do not answer, or an \
+        epoch could not be searched, 64 wrong usage, 75 no server answered.")]
     Show {
         #[command(flatten)]
         cluster: WhichCluster,
         /// The exchange's id: 64 hexadecimal digits.
         #[arg(value_parser = parse_exchange)]
         exchange: ExchangeId,
-        /// Show the parties' addresses as well, which are personal data: the ledger has them, in what the parties signed.
+        /// Also show the sender's and recipient's addresses, which are personal data.
         #[arg(long)]
         addresses: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// List the exchanges of the current epoch in one node's ledger, in the order of its evidence log. An exchange that nobody has handed in
-    /// anything for is known to no node.
+    /// List the current epoch's exchanges on one server, in log order. An exchange appears only after its sender or
+    /// recipient has submitted something for it.
     #[command(after_help = "Example:\n  fairpostctl exchange list --dir demo --undecided --since 2h\n\n\
-        Exit codes: 0 fine, 1 error, 64 wrong usage, 75 the node does not answer, or none does.")]
+        Exit codes: 0 listed, 1 error, 64 wrong usage, 75 the server does not answer, or none does.")]
     List {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// The node to ask [default: the first that answers].
+        /// The server to query [default: the first that answers].
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
-        /// Only those for which the node has neither a token nor the votes of a quorum.
+        /// Only exchanges that have neither a threshold signature nor a quorum of votes on this server.
         #[arg(long)]
         undecided: bool,
-        /// Only those with this verdict.
+        /// Only exchanges with this verdict.
         #[arg(long, value_enum)]
         verdict: Option<VerdictName>,
-        /// Only those ordered at this time or later: 2026-06-01, 2026-06-01T12:00:00Z, or so long ago: 90s, 30m, 2h, 3d.
+        /// Only exchanges logged at or after this time: 2026-06-01, 2026-06-01T12:00:00Z, or an age such as 90s, 30m,
+        /// 2h, 3d.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         since: Option<Timestamp>,
-        /// Only those ordered before this time.
+        /// Only exchanges logged before this time.
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         until: Option<Timestamp>,
-        /// How many to show at most.
+        /// Maximum number of results.
         #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
         limit: u32,
-        /// Go on where an earlier list has ended: what it said for this.
+        /// Continue an earlier listing, from the cursor that it printed.
         #[arg(long, value_name = "CURSOR", value_parser = parse_cursor)]
         cursor: Option<Cursor>,
         #[command(flatten)]
@@ -69,11 +69,11 @@ pub(crate) enum Exchange {
 pub(crate) enum VerdictName {
     /// The receipt was recorded in time.
     Released,
-    /// The sender called it off.
+    /// The sender withdrew the mail.
     Withdrawn,
     /// The recipient declined.
     Refused,
-    /// Nobody answered in time.
+    /// The deadline passed without a response.
     Expired,
 }
 
@@ -113,7 +113,8 @@ impl Verb for Exchange {
                     );
                 }
                 if let Some(cursor) = listed.cursor.filter(|_| output.is_for_people()) {
-                    let _ = writeln!(io::stderr(), "there are more: --cursor {cursor}");
+                    let _ =
+                        writeln!(io::stderr(), "more results are available: continue with --cursor {cursor}");
                 }
                 Ok(ExitCode::SUCCESS)
             }
@@ -134,7 +135,7 @@ impl From<VerdictName> for Verdict {
 
 fn parse_cursor(text: &str) -> Result<Cursor, String> {
     let bytes = hex::decode(text).ok().filter(|bytes| !bytes.is_empty() && bytes.len() <= 64);
-    bytes.map(Cursor).ok_or_else(|| "expected the cursor that an earlier list gave".into())
+    bytes.map(Cursor).ok_or_else(|| "expected a cursor printed by an earlier `exchange list`".into())
 }
 
 fn parse_exchange(text: &str) -> Result<ExchangeId, String> {

@@ -1,4 +1,4 @@
-//! `fairpostctl health`: how the cluster is, in one line, for scripts and probes.
+//! `fairpostctl health`: the cluster's health in one line, for scripts and probes.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::{EXITS, Verb};
 /// How often it is looked while it is waited for.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// The same in one line, for scripts and probes.
+/// Print the cluster's health in one line, for scripts and probes.
 #[derive(Debug, Parser)]
 #[command(
     after_help = format!("Examples:\n  fairpostctl health --dir demo && echo all is well\n  \
@@ -22,10 +22,10 @@ const EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct Health {
     #[command(flatten)]
     cluster: WhichCluster,
-    /// Also 0 if all that is wrong is acknowledged: as good as it can be. See `fairpostctl alarm acknowledge`.
+    /// Exit with 0 if all active alarms are acknowledged. See `fairpostctl alarm acknowledge`.
     #[arg(long)]
     acknowledged: bool,
-    /// Wait until the exit code is 0, at most so many seconds.
+    /// Wait up to this many seconds for the exit code to become 0.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     wait: Option<u64>,
 }

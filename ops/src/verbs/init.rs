@@ -1,4 +1,4 @@
-//! `fairpostctl init`: a whole cluster for one machine, up to its key.
+//! `fairpostctl init`: create a whole cluster on one machine.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -12,27 +12,27 @@ use super::proposal::Rules;
 use crate::Verb;
 use crate::shared::{Failure, print, whole};
 
-/// Prepare a whole cluster for one machine: keys, configurations, a development CA, an approved proposal.
+/// Create a whole cluster on one machine: keys, configuration files, a development CA and an approved proposal.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl init --dir demo --nodes 4\n\n\
-    The nodes then make the cluster's key: start them, and run `fairpostctl key ceremony --dir demo`.")]
+    The servers then generate the cluster's key: start them, and run `fairpostctl key ceremony --dir demo`.")]
 pub(crate) struct Init {
-    /// The folder for everything; it must be empty, or not exist.
+    /// The output directory; it must be empty or not exist.
     #[arg(long, value_name = "DIR", env = "FAIRPOSTCTL_DIR")]
     dir: PathBuf,
-    /// How many nodes.
+    /// Number of servers.
     #[arg(long, default_value_t = 4)]
     nodes: usize,
-    /// How many of them may be compromised [default: as many as so many nodes stand].
+    /// Number of Byzantine servers to tolerate [default: the maximum for the cluster size].
     #[arg(long)]
     faults: Option<usize>,
-    /// The address at which all nodes listen.
+    /// The address at which all servers listen.
     #[arg(long, default_value = "127.0.0.1")]
     host: IpAddr,
-    /// An address for each node, in their order, with commas between: for nodes on several machines.
+    /// One address per server, comma-separated and in order, for servers on several machines.
     #[arg(long, value_name = "HOST,…", value_delimiter = ',', conflicts_with = "host")]
     hosts: Vec<IpAddr>,
-    /// Node i serves gRPC at this port + i, and metrics at this port + 100 + i.
+    /// Server i serves gRPC at this port + i, and metrics at this port + 100 + i.
     #[arg(long, default_value_t = 7400)]
     base_port: u16,
     /// The cluster's name.
@@ -62,7 +62,7 @@ fn summary(made: &Made) -> String {
         text.push_str(&format!("  {:<10}  gRPC {}, metrics {}\n", node.name, node.listen, node.metrics));
     }
     text.push_str(&format!(
-        "\n{} of {} make a quorum; {} may be down.\n",
+        "\nThe quorum is {} of {}; {} may be down.\n",
         quorum.q(),
         quorum.n(),
         quorum.spare()
@@ -70,12 +70,14 @@ fn summary(made: &Made) -> String {
     text.push_str(&if quorum.f() > 0 {
         format!("{} may be compromised without harm.\n", count(quorum.f(), "node"))
     } else {
-        "It is crash-tolerant only: a single compromised node can do harm. To stand one takes at least 4 nodes.\n".into()
+        "It is crash-tolerant only: a single compromised server can break its guarantees. Tolerating one requires at \
+         least 4 servers.\n".into()
     });
     let first = made.nodes.first().map(|node| node.config.display().to_string()).unwrap_or_default();
     text.push_str(&format!(
-        "\nNext, start each node, have them make the cluster's key, and see how they are:\n\n  \
-         fairpostd run --config {first}\n  fairpostctl key ceremony --dir {folder}\n  fairpostctl status --dir {folder}\n",
+        "\nNext, start each server, generate the cluster's key, and check the status:\n\n  fairpostd run --config \
+         {first}\n  fairpostctl key ceremony --dir {folder}\n  \
+         fairpostctl status --dir {folder}\n",
     ));
     text
 }

@@ -1,4 +1,4 @@
-//! `fairpostctl key`: the cluster's key, made in a ceremony.
+//! `fairpostctl key`: generate, verify or refresh the cluster's key.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -21,27 +21,28 @@ use crate::verbs::change::{PROPOSES, Proposing};
 /// How long one node may take for an answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The cluster's key, which nobody ever holds.
+/// Generate, verify or refresh the cluster's threshold key.
 #[derive(Debug, Parser)]
 pub(crate) enum Key {
-    /// Have the nodes of an approved proposal make the cluster's key, and write the trust file.
+    /// Run distributed key generation (DKG) among the servers of an approved proposal, and write the trust file.
     #[command(
         after_help = "Example:\n  fairpostctl key ceremony --dir demo\n  \
-        fairpostctl key ceremony --proposal cluster.proposal --operator ada.key --out cluster.trust\n\n\
-        All nodes must run. It can be run again at any time, and goes on where it was. Exit codes: 0 the key is made, \
-        1 it can't be made in this way, 64 wrong usage, 75 it waits for somebody.",
-        mut_arg("format", |format| format.help("How to show what was made. The JSON form is stable, and has a version"))
+            fairpostctl key ceremony --proposal cluster.proposal --operator ada.key --out cluster.trust\n\n\
+            All servers must be running. If interrupted, rerun the command to resume. Exit codes: 0 the key is \
+            generated, 1 the attempt failed, 64 wrong usage, 75 waiting for a server.",
+        mut_arg("format", |format| format.help("Output format. The JSON format is stable and versioned"))
     )]
     Ceremony {
         #[command(flatten)]
         about: About,
-        /// Where the trust file goes [default: cluster.trust in --dir].
+        /// Where to write the trust file [default: cluster.trust in --dir].
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
-        /// Leave this member out of the attempt: it will have no share, and sign nothing.
+        /// Exclude this member from the attempt: it gets no key share, and can't sign.
         #[arg(long, value_name = "MEMBER")]
         without: Vec<String>,
-        /// Let another attempt begin, whatever the running one waits for, unless its key is fixed: then it takes another proposal.
+        /// Abandon the running attempt and start a new one. If that attempt has already determined the key, a new
+        /// proposal is required instead.
         #[arg(long)]
         again: bool,
         /// How long to wait for the key, in seconds.
@@ -50,19 +51,19 @@ pub(crate) enum Key {
         #[command(flatten)]
         output: Output,
     },
-    /// Check the transcript of a key ceremony, offline, and say who made the key.
+    /// Verify the transcript of a key ceremony offline, and list the participants.
     #[command(
         after_help = "Example:\n  fairpostctl key verify --cluster cluster.trust n1/data/ceremony/transcript\n\n\
-        Exit codes: 0 it holds, 1 error, 4 it does not hold, 64 wrong usage."
+            Exit codes: 0 valid, 1 error, 4 invalid, 64 wrong usage."
     )]
     Verify {
-        /// The trust file that the ceremony is said to have made.
+        /// The trust file to verify the transcript against.
         #[arg(long, value_name = "FILE")]
         cluster: Option<PathBuf>,
-        /// The transcript, as every node keeps it in its data folder.
+        /// The transcript, which every server keeps in its data directory.
         file: PathBuf,
     },
-    /// Propose that the members get new shares of the same key. The old ones are erased, and one that leaked before is worth nothing.
+    /// Propose new shares of the same key for all members. The old shares are erased, which makes a leaked one useless.
     #[command(after_help = format!("Example:\n  fairpostctl key refresh --cluster cluster.trust --operator ada.key > cluster.change\n\n{PROPOSES}"))]
     Refresh {
         #[command(flatten)]
@@ -70,10 +71,10 @@ pub(crate) enum Key {
     },
 }
 
-/// Which proposal, and as whom.
+/// Options that select the proposal and the operator key.
 #[derive(Debug, Args)]
 pub(crate) struct About {
-    /// The folder that `fairpostctl init` made: all files are taken from there [env: FAIRPOSTCTL_DIR].
+    /// A directory created by `fairpostctl init`, with all required files [env: FAIRPOSTCTL_DIR].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The approved proposal.
@@ -142,7 +143,8 @@ fn write_trust(path: &Path, made: &Made) -> anyhow::Result<()> {
         let found = settings::read_trust(path)?.cluster();
         if found != made.trust.cluster() {
             bail!(
-                "{} is of cluster {found}, and was not touched; the new one is {}: choose another file with --out",
+                "{} belongs to cluster {found}, and was not changed; the new cluster is {}: choose another file with \
+                 --out",
                 path.display(),
                 made.cluster
             );
@@ -154,13 +156,17 @@ fn write_trust(path: &Path, made: &Made) -> anyhow::Result<()> {
 }
 
 fn words(made: &Made, trust: &Path) -> String {
-    let mut text = format!("The key is made, and nobody holds it.\n\n  cluster id  {}\n", made.cluster);
+    let mut text = format!(
+        "The cluster's key has been generated. No server has more than its own share of it.\n\n  \
+        cluster id  {}\n",
+        made.cluster
+    );
     for member in &made.members {
         let state = match (member.participated, member.finished, member.share) {
             (_, _, true) => "has its share",
-            (true, true, false) => "took part, and has no share",
-            (true, false, _) => "has yet to finish: it does so when it runs",
-            (false, ..) => "took no part, and has no share",
+            (true, true, false) => "participated, but has no key share",
+            (true, false, _) => "has not finished: it will when it is running",
+            (false, ..) => "did not participate, and has no key share",
         };
         text.push_str(&format!("  {:<10}  {state}\n", member.name));
     }
@@ -172,7 +178,7 @@ fn words(made: &Made, trust: &Path) -> String {
         ));
     }
     text.push_str(&format!(
-        "\nThe trust file is {}. Give it to everybody who is to believe this cluster.\n",
+        "\nThe trust file is {}. Distribute it to every client that should trust this cluster.\n",
         trust.display()
     ));
     text
@@ -186,13 +192,13 @@ fn verify(cluster: Option<&Path>, file: &Path) -> anyhow::Result<String> {
     let (ceremony, made) =
         ceremony::verify(&bytes, None, &from).map_err(|error| Failure::new(INVALID, error))?;
     if trust.is_some_and(|trust| trust.cluster() != made.cluster()) {
-        let problem = format!("{from} made cluster {}, and not this one", made.cluster());
+        let problem = format!("{from} is the transcript for cluster {}, not for this one", made.cluster());
         return Err(Failure::new(INVALID, problem).into());
     }
     let names = ceremony.participants().iter().filter_map(|index| ceremony.proposal().member(*index));
     let names: Vec<&str> = names.map(|(member, _)| member.name.as_str()).collect();
     Ok(format!(
-        "It holds: in attempt {}, {} made the key of cluster {}.\n",
+        "The transcript is valid: in attempt {}, {} generated the key of cluster {}.\n",
         ceremony.progress().attempt,
         names.join(", "),
         made.cluster()

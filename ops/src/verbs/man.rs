@@ -1,4 +1,4 @@
-//! `fairpostctl man`: the manual, for packagers.
+//! `fairpostctl man`: man pages, for packagers.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -9,14 +9,14 @@ use clap::Parser;
 use crate::{EXITS, Verb, command};
 
 /// What the manual says of variables that belong to no option.
-const ENVIRONMENT: &str = "TMPDIR names the folder for logs that `audit` fetches without --keep [default: /tmp]. `config show` reads \
-                           the variables FAIRPOSTD_… as a server does.";
+const ENVIRONMENT: &str = "TMPDIR is the directory for logs that `audit` fetches without --keep [default: /tmp]. \
+    `config show` reads the variables FAIRPOSTD_… as a server does.";
 
-/// Write a man page for each verb.
+/// Write a man page for each subcommand.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl man --out /usr/local/share/man/man1")]
 pub(crate) struct Man {
-    /// The folder for the pages.
+    /// The directory for the pages.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! `fairpostctl member`: the list, a change of leader, taking one member out of service.
+//! `fairpostctl member`: list, drain, add, remove or replace members, and transfer leadership.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,59 +13,63 @@ use crate::Verb;
 use crate::shared::{AGAIN, DEGRADED, ERROR, Failure, NO_QUORUM, Output, USAGE, WhichCluster, block_on};
 use crate::verbs::change::{PROPOSES, Proposing};
 
-/// One member: the list, a change of leader, taking one out of service.
+/// List, drain, add, remove or replace members, or transfer leadership.
 #[derive(Debug, Parser)]
 pub(crate) enum Member {
-    /// The members, with their keys and addresses.
-    #[command(after_help = "Example:\n  fairpostctl member list --dir demo\n\n\
-        Exit codes: as of `fairpostctl status`.")]
+    /// List the members with their keys and addresses.
+    #[command(
+        after_help = "Example:\n  fairpostctl member list --dir demo\n\nExit codes: the same as for `fairpostctl status`."
+    )]
     List {
         #[command(flatten)]
         cluster: WhichCluster,
         #[command(flatten)]
         output: Output,
     },
-    /// Have the leader make room for another.
-    #[command(
-        after_help = "Examples:\n  fairpostctl member step-down --dir demo n2\n  fairpostctl member step-down --dir demo --to n3\n\n\
-        Exit codes: 0 another leads, 1 error, 3 nobody could be elected, 64 wrong usage, 75 nobody else was elected, or the member named with \
-        --to can't lead for now."
-    )]
+    /// Make the Raft leader step down.
+    #[command(after_help = "Examples:\n  fairpostctl member step-down --dir demo n2\n  \
+            fairpostctl member step-down --dir demo --to n3\n\n\
+            Exit codes: 0 leadership transferred, 1 error, 3 too few members for an election, 64 wrong usage, 75 no \
+            other member was elected, or the member named with --to can't lead for now.")]
     StepDown {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// Only if this member leads.
+        /// Step down only if this member is the leader.
         member: Option<String>,
-        /// Have this member lead next. If it can't, all stays as it was.
+        /// Transfer leadership to this member. If it can't take over, nothing changes.
         #[arg(long, value_name = "MEMBER")]
         to: Option<String>,
         #[command(flatten)]
         output: Output,
     },
-    /// Have a member take no more requests and give up the lead, so that it can be stopped without anybody's noticing.
-    #[command(
-        after_help = "Examples:\n  fairpostctl member drain --dir demo n2\n  fairpostctl member drain --dir demo n2 --undo\n\n\
-        It goes on to vote and sign, and takes requests again after a restart.\n\n\
-        Exit codes: 0 done, 1 error, 2 it is needed, 64 wrong usage, 75 requests are still under way."
-    )]
+    /// Make a member reject new requests and give up leadership, so that it can be stopped without affecting clients.
+    #[command(after_help = "Examples:\n  fairpostctl member drain --dir demo n2\n  \
+            fairpostctl member drain --dir demo n2 --undo\n\n\
+            A drained member still votes and signs, and accepts requests again after a restart.\n\n\
+            Exit codes: 0 done, 1 error, 2 the cluster would lose quorum, 64 wrong usage, 75 requests are still in \
+            flight.")]
     Drain {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// The member.
+        /// The member's name.
         member: String,
-        /// Have it take requests again.
+        /// Make the member accept requests again.
         #[arg(long)]
         undo: bool,
-        /// Also if nothing could be decided without it.
+        /// Drain even if the cluster would lose quorum.
+        #[arg(long, conflicts_with = "undo")]
+        force: bool,
+        /// Deprecated alias of --force.
         #[arg(long, conflicts_with = "undo")]
         even_so: bool,
-        /// How many seconds to wait until it has finished what it has begun.
+        /// How long to wait for in-flight requests to finish, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(0..=3600))]
         wait: u64,
         #[command(flatten)]
         output: Output,
     },
-    /// Propose that another server take the place of a member: of a dead or compromised one, or the same member's on another machine.
+    /// Propose replacing a member's server: one that has failed or is compromised, or to move the member to another
+    /// machine.
     #[command(
         visible_alias = "move",
         after_help = format!("Example:\n  fairpostctl member replace --cluster cluster.trust --operator ada.key n4 --with n5.card > cluster.change\n\n{PROPOSES}")
@@ -73,27 +77,27 @@ pub(crate) enum Member {
     Replace {
         #[command(flatten)]
         proposing: Proposing,
-        /// The member.
+        /// The member to replace.
         member: String,
-        /// The new server's card, by `fairpostctl node init --joins`.
+        /// The new server's card, from `fairpostctl node init --joins`.
         #[arg(long, value_name = "FILE")]
         with: PathBuf,
     },
-    /// Propose that further servers be members.
+    /// Propose adding members.
     #[command(after_help = format!("Example:\n  fairpostctl member add --cluster cluster.trust --operator ada.key n5.card n6.card n7.card > cluster.change\n\n{PROPOSES}"))]
     Add {
         #[command(flatten)]
         proposing: Proposing,
-        /// Their cards, by `fairpostctl node init --joins`.
+        /// The new servers' cards, from `fairpostctl node init --joins`.
         #[arg(required = true)]
         cards: Vec<PathBuf>,
     },
-    /// Propose that members be none any more.
+    /// Propose removing members.
     #[command(after_help = format!("Example:\n  fairpostctl member remove --cluster cluster.trust --operator ada.key n6 n7 > cluster.change\n\n{PROPOSES}"))]
     Remove {
         #[command(flatten)]
         proposing: Proposing,
-        /// Their names.
+        /// The members to remove.
         #[arg(required = true)]
         members: Vec<String>,
     },
@@ -116,16 +120,16 @@ impl Verb for Member {
                 let changed = block_on(member::step_down(&cluster, member.as_deref(), to.as_deref()));
                 output.show(&changed?.map_err(failure)?, |changed| {
                     let Changed { before, leader, term, .. } = changed;
-                    format!("{leader} leads, in term {term}; {before} led\n")
+                    format!("{leader} is the leader in term {term}; the previous leader was {before}\n")
                 })?;
                 Ok(ExitCode::SUCCESS)
             }
-            Self::Drain { cluster, member, undo, even_so, wait, output } => {
+            Self::Drain { cluster, member, undo, force, even_so, wait, output } => {
                 let cluster = cluster.open()?;
                 let done = if undo {
                     block_on(member::undo(&cluster, &member))?
                 } else {
-                    block_on(member::drain(&cluster, &member, even_so, Duration::from_secs(wait)))?
+                    block_on(member::drain(&cluster, &member, force || even_so, Duration::from_secs(wait)))?
                 };
                 output.show(&done.map_err(failure)?, |done| {
                     if done.drained {
@@ -133,7 +137,7 @@ impl Verb for Member {
                             "{member} is drained: it can be stopped. `fairpostctl member drain --undo {member}` or a restart brings it back.\n"
                         )
                     } else {
-                        format!("{member} takes requests again\n")
+                        format!("{member} accepts requests again\n")
                     }
                 })?;
                 Ok(ExitCode::SUCCESS)

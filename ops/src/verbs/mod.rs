@@ -1,4 +1,5 @@
-//! A file for each verb, with its arguments, its help and its work. A new one is declared here, and listed in `main.rs`.
+//! One file per subcommand, with its arguments, help and handler. Declare a new one here, and add it to a group in
+//! `main.rs`.
 
 pub(crate) mod alarm;
 pub(crate) mod audit;

@@ -1,4 +1,4 @@
-//! `fairpostctl node`: one server, its beginning and its end.
+//! `fairpostctl node`: set up a server, or retire an epoch on it.
 
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -15,67 +15,77 @@ use crate::Verb;
 use crate::shared::{AGAIN, Bar, ERROR, Failure, print, whole};
 use crate::verbs::backup::answers_for;
 
-/// One server: its beginning and its end.
+/// Set up a new server, or retire an old epoch on one.
 #[derive(Debug, Parser)]
 pub(crate) enum Node {
-    /// Make a server's keys and configuration, and print its public card.
-    #[command(after_help = "Example:\n  \
-        fairpostctl node init --dir /etc/fairpost/n1 --name n1 --address n1.example.org:7400 > n1.card\n\n\
-        No private key leaves the folder. Hand the card to whoever writes the proposal, and put the approved proposal \
-        into the folder as cluster.proposal.\n\n\
-        For a cluster that has a key already, name its trust file with --joins, or with --after the configuration that the same member has so far. \
-        What goes into the folder then is the approved change, as cluster.change: see `fairpostctl change`.")]
+    /// Create a server's keys and configuration, and print its card (name, address and public key).
+    #[command(after_help = "Example:\n  fairpostctl node init --dir /etc/fairpost/n1 --name n1 --address \
+        n1.example.org:7400 > n1.card\n\n\
+        No private key leaves the directory. Send the card to whoever writes the proposal, and put the approved \
+        proposal into the directory as cluster.proposal.\n\n\
+        To join an existing cluster, pass its trust file with --joins, or an existing member's current configuration \
+        with --after. Then put the approved change into the directory as cluster.change: see `fairpostctl change`.")]
     Init {
-        /// The folder for everything; it must be empty, or not exist.
+        /// The output directory; it must be empty or not exist.
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
         /// The server's name in the cluster.
         #[arg(long)]
         name: String,
-        /// Where members and clients reach it.
+        /// The address that peers and clients connect to.
         #[arg(long, value_name = "HOST:PORT")]
         address: String,
-        /// Where it listens [default: all addresses of the machine, at the port of --address].
+        /// The address to listen on [default: all interfaces, on the port of --address].
         #[arg(long, value_name = "ADDRESS:PORT")]
         listen: Option<SocketAddr>,
-        /// The folder for what the server writes itself: its databases, its share, the trust file [default: --dir].
+        /// The state directory, for the databases, the key share and the trust file [default: --dir].
         #[arg(long, value_name = "DIR")]
         state: Option<PathBuf>,
-        /// The trust file of the cluster that it joins by a change.
+        /// The trust file of the existing cluster that the server will join.
         #[arg(long, value_name = "FILE", conflicts_with = "after")]
         joins: Option<PathBuf>,
-        /// The configuration of the same member before the change: it keeps its identity key.
+        /// This member's current configuration file; the new server keeps its identity key.
         #[arg(long, value_name = "FILE")]
         after: Option<PathBuf>,
-        /// The copy of a member whose server is lost (`fairpostctl share copy`): it keeps its identity key, and deals its share on.
+        /// Restore a lost server from this backup (`fairpostctl share copy`): the new server keeps the identity key,
+        /// and contributes the old share to the reconfiguration.
         #[arg(long, value_name = "FILE", requires_all = ["joins", "copy_key"])]
         copy: Option<PathBuf>,
         /// A file of mode 0600 with the copy's passphrase.
         #[arg(long, value_name = "FILE", requires = "copy", group = "copy_key")]
         passphrase_file: Option<PathBuf>,
-        /// An operator's part of the copy's key (`fairpostctl share key-part`): once for each operator that has to agree.
+        /// An operator's part of the backup's decryption key (`fairpostctl share key-part`); repeat for each required
+        /// operator.
         #[arg(long, value_name = "FILE", requires = "copy", group = "copy_key")]
         key_part: Vec<PathBuf>,
     },
-    /// Not needed: epochs retire by themselves. With --force, give up an epoch that has no quorum for its hand-over.
-    #[command(after_help = "Example:\n  \
-        fairpostctl node retire --config /etc/fairpost/n1/fairpostd.toml --epoch 0 --force\n\n\
-        For --force every current member runs it, as the server's user and while the server is off.\n\n\
-        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch has not handed over, or is not archived yet.")]
+    /// Normally not needed: epochs retire automatically. With --force, abandon an epoch that has no quorum to transfer
+    /// its pending mails.
+    #[command(
+        after_help = "Example:\n  fairpostctl node retire --config /etc/fairpost/n1/fairpostd.toml --epoch 0 \
+        --force\n\n\
+        With --force, run it on every current member, as the server's user and while the server is stopped.\n\n\
+        Exit codes: 0 done, 1 error, 64 wrong usage, 75 the epoch has not transferred its pending mails, or is not \
+        archived yet."
+    )]
     Retire {
-        /// The configuration that the member's unit runs.
+        /// The configuration file that the member's systemd unit uses.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// The epoch.
+        /// The epoch to retire.
         #[arg(long, value_name = "NUMBER")]
         epoch: u32,
-        /// Also if it has not handed over its open mails: those may never get a verdict.
-        #[arg(long, visible_alias = "force")]
+        /// Retire the epoch even if it has not transferred its pending mails, which may then never get a verdict.
+        #[arg(long)]
+        force: bool,
+        /// Deprecated alias of --force.
+        #[arg(long)]
         even_so: bool,
-        /// Only say whether it can be done. Nothing is changed.
+        /// Only report whether the epoch can be retired. Nothing is changed.
         #[arg(long)]
         dry_run: bool,
-        /// A directory of `fairpostctl backup save`. It is restored if the member has not archived the epoch yet.
+        /// A directory written by `fairpostctl backup save`. It is restored if the member has not archived the epoch
+        /// yet.
         backup: Option<PathBuf>,
     },
 }
@@ -106,8 +116,9 @@ impl Verb for Node {
                 };
                 init(&Options { folder, name, address, listen, state }, joins.as_ref())?;
             }
-            Self::Retire { config, epoch, even_so, dry_run, backup } => {
-                retire(&Plan { config: &config, epoch, backup: backup.as_deref(), force: even_so, dry_run })?;
+            Self::Retire { config, epoch, force, even_so, dry_run, backup } => {
+                let force = force || even_so;
+                retire(&Plan { config: &config, epoch, backup: backup.as_deref(), force, dry_run })?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -137,10 +148,15 @@ fn retire(plan: &Plan<'_>) -> anyhow::Result<()> {
     })?;
     let (epoch, restored) = (plan.epoch, restored.as_ref().map(answers_for).unwrap_or_default());
     Ok(print(&match (plan.dry_run, plan.force) {
-        (true, _) => format!("epoch {epoch} can retire here\n"),
+        (true, _) => format!("epoch {epoch} can be retired on this member\n"),
         (false, true) => {
-            format!("{restored}epoch {epoch} has retired here: nobody waits for its hand-over\n")
+            format!(
+                "{restored}epoch {epoch} is retired on this member, which no longer waits for the transfer of its \
+                pending mails\n"
+            )
         }
-        (false, false) => format!("{restored}epoch {epoch} retires by itself: nothing is left to do here\n"),
+        (false, false) => format!(
+            "{restored}epoch {epoch} will be retired automatically: no action is needed on this member\n"
+        ),
     })?)
 }

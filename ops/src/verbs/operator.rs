@@ -18,18 +18,18 @@ use crate::Verb;
 use crate::shared::print;
 use crate::verbs::change::{PROPOSES, Proposing};
 
-/// Operators' keys.
+/// Create an operator key, or add or remove operators.
 #[derive(Debug, Parser)]
 pub(crate) enum Operator {
-    /// Make an operator's key, and print its public key.
+    /// Create an operator key, and print its public key.
     #[command(after_help = "Example:\n  fairpostctl operator new --out ada.key > ada.pub\n\n\
-        The key's id goes to standard error: `fairpostctl proposal show` has operators by it.")]
+        The key's id goes to standard error: `fairpostctl proposal show` lists operators by this id.")]
     New {
         /// The file for the private key, mode 0600; it must not exist.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
     },
-    /// Propose that somebody be an operator as well.
+    /// Propose adding an operator.
     #[command(after_help = format!("Example:\n  fairpostctl operator add --cluster cluster.trust --operator ada.key cleo.pub > cluster.change\n\n{PROPOSES}"))]
     Add {
         #[command(flatten)]
@@ -37,12 +37,12 @@ pub(crate) enum Operator {
         /// The public key, PEM.
         key: PathBuf,
     },
-    /// Propose that an operator be none any more.
+    /// Propose removing an operator.
     #[command(after_help = format!("Example:\n  fairpostctl operator remove --cluster cluster.trust --operator ada.key KEY > cluster.change\n\n{PROPOSES}"))]
     Remove {
         #[command(flatten)]
         proposing: Proposing,
-        /// The key's id, as `fairpostctl operator new` and `fairpostctl change show` have it.
+        /// The key's id, as shown by `fairpostctl operator new` and `fairpostctl change show`.
         key: String,
     },
 }
@@ -55,7 +55,7 @@ impl Verb for Operator {
             Self::Remove { proposing, key } => return proposing.propose(&Edit::RemoveOperator(key)),
         };
         if out.exists() {
-            bail!("{} is there already, and was not touched; choose another file", out.display());
+            bail!("{} already exists, and was not changed; choose another file", out.display());
         }
         let key = SigningKey::generate(&mut OsRng);
         operator::write_key(&out, &key)?;

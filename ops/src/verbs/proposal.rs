@@ -1,4 +1,4 @@
-//! `fairpostctl proposal`: who is to be in a new cluster, and by which rules.
+//! `fairpostctl proposal`: the members and parameters of a new cluster.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,10 +13,10 @@ use fairpost_proto::view::Parameters;
 use crate::Verb;
 use crate::shared::{Failure, print};
 
-/// Who is to be in a new cluster, and by which rules.
+/// Create and approve a proposal: the members and parameters of a new cluster.
 #[derive(Debug, Parser)]
 pub(crate) enum Proposal {
-    /// Write a proposal, which nobody has approved yet, to standard output.
+    /// Write an unapproved proposal to standard output.
     #[command(
         after_help = "Example:\n  fairpostctl proposal new --name post --card n1.card --card n2.card --card n3.card \
         --card n4.card --operator ada.pub --operator ben.pub --anchor ca.crt > cluster.proposal"
@@ -25,19 +25,19 @@ pub(crate) enum Proposal {
         /// The cluster's name.
         #[arg(long)]
         name: String,
-        /// The card of each server.
+        /// The card of each server, as printed by `fairpostctl node init`.
         #[arg(long = "card", value_name = "FILE", required = true)]
         cards: Vec<PathBuf>,
-        /// How many of the servers may be compromised [default: as many as so many stand].
+        /// Number of Byzantine servers to tolerate [default: the maximum for the cluster size].
         #[arg(long)]
         faults: Option<usize>,
         /// The public key of each operator, PEM.
         #[arg(long = "operator", value_name = "FILE", required = true)]
         operators: Vec<PathBuf>,
-        /// How many operators must agree, now and on every change [default: more than half].
+        /// Number of operator approvals required for this proposal and every later change [default: a majority].
         #[arg(long, value_name = "K")]
         agreeing: Option<u64>,
-        /// The certificates of the authorities by whose word people are who they say, PEM: all that are in the file.
+        /// The certificates of the CAs to trust for user certificates, PEM. Every certificate in the file is used.
         #[arg(long = "anchor", value_name = "FILE", required = true)]
         anchors: Vec<PathBuf>,
         /// The public key of each auditor, PEM.
@@ -46,16 +46,17 @@ pub(crate) enum Proposal {
         #[command(flatten)]
         rules: Rules,
     },
-    /// Show what a proposal says, and who has approved it.
+    /// Show the contents of a proposal, and who has approved it.
     #[command(after_help = "Example:\n  fairpostctl proposal show cluster.proposal")]
     Show {
         /// The proposal.
         file: PathBuf,
     },
-    /// Approve a proposal: adds an operator's signature to the file, and shows what was approved.
+    /// Approve a proposal: add this operator's signature to the file, and show what was approved.
     #[command(
         after_help = "Example:\n  fairpostctl proposal approve --operator ada.key cluster.proposal\n\n\
-        Look at it first: `fairpostctl proposal show`. Compare the key ids with those that the servers' owners tell you."
+            Review it first: `fairpostctl proposal show`. Compare the key ids with those that the servers' owners \
+            tell you."
     )]
     Approve {
         /// The operator's private key.
@@ -64,37 +65,38 @@ pub(crate) enum Proposal {
         /// The proposal.
         file: PathBuf,
     },
-    /// Put the approvals of several copies together, on standard output.
+    /// Merge the approvals from several copies of a proposal, and write the result to standard output.
     #[command(
         after_help = "Example:\n  fairpostctl proposal merge from-ada.proposal from-ben.proposal > cluster.proposal"
     )]
     Merge {
-        /// The copies.
+        /// The copies of the proposal.
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
 }
 
-/// The rules that operators can choose.
+/// Options for the cluster's parameters.
 #[derive(Debug, Args)]
 pub(crate) struct Rules {
-    /// How far clocks may differ, and how late an entry may be seen, in milliseconds [default: 10000].
+    /// Maximum clock skew between servers, including the delay until a log entry is seen, in milliseconds [default:
+    /// 10000].
     #[arg(long, value_name = "MILLISECONDS")]
     skew_ms: Option<u64>,
-    /// How long after the deadline an exchange may expire, in milliseconds [default: 30000].
+    /// Grace period after a mail's deadline before it can be declared expired, in milliseconds [default: 30000].
     #[arg(long, value_name = "MILLISECONDS")]
     grace_ms: Option<u64>,
-    /// The shortest time to the deadline, in seconds [default: 300].
+    /// Minimum time from sealing a mail to its deadline, in seconds [default: 300].
     #[arg(long, value_name = "SECONDS")]
     shortest_lifetime_s: Option<u64>,
-    /// The longest time to the deadline, in seconds [default: 7776000].
+    /// Maximum time from sealing a mail to its deadline, in seconds [default: 7776000].
     #[arg(long, value_name = "SECONDS")]
     longest_lifetime_s: Option<u64>,
-    /// How long after the verdict the signed bytes are kept, in seconds [default: 78883200, which is 913 days].
+    /// How long signed statements are retained after the verdict, in seconds [default: 78883200, which is 913 days].
     #[arg(long, value_name = "SECONDS")]
     retention_s: Option<u64>,
-    /// By the rules of which level people's certificates are judged. Earlier versions can take part in a cluster of level 1 [default: the
-    /// highest].
+    /// The feature level, which selects the rules for validating user certificates. Older versions can join a cluster
+    /// at level 1 [default: the highest].
     #[arg(long, value_name = "LEVEL", value_parser = level)]
     level: Option<Level>,
 }

@@ -1,4 +1,4 @@
-//! `fairpostctl refusals`: why the nodes did not sign.
+//! `fairpostctl refusals`: why servers refused to sign.
 
 use std::process::ExitCode;
 
@@ -9,10 +9,10 @@ use super::blame::answered;
 use crate::Verb;
 use crate::shared::{Output, WhichCluster, block_on};
 
-/// Why the nodes did not sign, lately.
+/// List the requests that servers recently refused to sign, with the reasons.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl refusals --dir demo\n\n\
-    Exit codes: 0 all answered, 1 error, 2 some did not answer, 64 wrong usage, 75 nobody answered.")]
+    Exit codes: 0 all answered, 1 error, 2 some did not answer, 64 wrong usage, 75 no server answered.")]
 pub(crate) struct Refusals {
     #[command(flatten)]
     cluster: WhichCluster,

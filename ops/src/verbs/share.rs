@@ -1,4 +1,4 @@
-//! `fairpostctl share`: a node's share of the cluster's key, encrypted in its file, opened and closed.
+//! `fairpostctl share`: lock, unlock or back up a key share.
 
 use std::cell::OnceCell;
 use std::fs::File;
@@ -22,47 +22,52 @@ use crate::shared::{Failure, Files, INTERRUPTED, OneNode, block_on, print, runti
 /// The longest passphrase that is read, with the end of its line.
 const PASSPHRASE: u64 = 1026;
 
-/// A node's share of the cluster's key: encrypted at rest, opened and closed.
+/// Lock, unlock or back up a server's share of the cluster's key.
 #[derive(Debug, Parser)]
 pub(crate) enum Share {
-    /// Open a node's share, so that it signs.
+    /// Unlock a server's key share, so that it can sign.
     #[command(
         after_help = "Examples:\n  fairpostctl share open --config /etc/fairpost/n1/fairpostd.toml\n  \
-        fairpostctl share open --dir demo --member n2 --passphrase-file n2.pass\n  \
-        fairpostctl share open --config n1/fairpostd.toml --decrypt-file\n\n\
-        On the node's own machine its identity key is enough; from elsewhere it takes an operator's. --config opens the shares of all epochs that\n\
-        run there, --member that of the trust file's newest.\n\n\
-        Exit codes: 0 it is open, 1 error or wrong passphrase, 64 wrong usage, 75 the node does not answer."
+            fairpostctl share open --dir demo --member n2 --passphrase-file n2.pass\n  \
+            fairpostctl share open --config n1/fairpostd.toml --decrypt-file\n\n\
+            On the server's machine its identity key is sufficient; remote use requires an operator key. --config \
+            unlocks the shares of all\nepochs that run there, --member only that of the newest epoch in the trust \
+            file.\n\n\
+            Exit codes: 0 unlocked, 1 error or wrong passphrase, 64 wrong usage, 75 the server does not answer."
     )]
     Open {
         #[command(flatten)]
         which: Which,
-        /// Have the share in its file without a passphrase again.
+        /// Also remove the passphrase from the share file.
         #[arg(long, requires = "config", conflicts_with = "member")]
         decrypt_file: bool,
     },
-    /// Encrypt a node's share in its file, if it is not yet, and have the node forget it until it is opened.
+    /// Lock a server's key share: encrypt its file if necessary, and clear it from memory until it is unlocked.
     #[command(
         after_help = "Examples:\n  fairpostctl share close --config /etc/fairpost/n1/fairpostd.toml\n  \
-        fairpostctl share close --config n1/fairpostd.toml --keep-open\n  \
-        fairpostctl share close --dir demo --member n2\n\n\
-        A node whose share is closed serves evidence and metrics, and signs nothing. From elsewhere nothing but the node's memory is\n\
-        changed. With --keep-open the file is encrypted, and the node goes on to sign until it is stopped.\n\n\
-        Exit codes: 0 it is closed, 1 error, 64 wrong usage, 75 the node does not answer."
+            fairpostctl share close --config n1/fairpostd.toml --keep-open\n  \
+            fairpostctl share close --dir demo --member n2\n\n\
+            A server whose share is locked still serves evidence and metrics, but does not sign. Remote use only \
+            clears the share from the\nserver's memory. With --keep-open the file is encrypted, and the server keeps \
+            signing until it is stopped.\n\n\
+            Exit codes: 0 locked, 1 error, 64 wrong usage, 75 the server does not answer."
     )]
     Close {
         #[command(flatten)]
         which: Which,
-        /// Only encrypt the file.
+        /// Only encrypt the file; leave the share unlocked.
         #[arg(long, requires = "config", conflicts_with = "member")]
         keep_open: bool,
     },
-    /// Make an encrypted copy of a server's share and identity, to be kept away from the server: if its disk dies, the next change takes it from there.
-    #[command(after_help = "Examples:\n  \
-        fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --passphrase-file n1.pass > n1.copy\n  \
+    /// Write an encrypted backup of a server's key share and identity key. Store it off the machine: if the disk fails,
+    /// the next reconfiguration can use it.
+    #[command(after_help = "Examples:\n  fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml \
+        --passphrase-file n1.pass > n1.copy\n  \
         fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --for-operators > n1.copy\n\n\
-        A copy never signs: `fairpostctl node init --copy` makes a server of it that deals the share on in a change. Where the share is encrypted, the passphrase \
-        is that of the share. It is of the newest epoch that has begun: after each change make a new one, and destroy the old one: whoever has three of four, with their passphrases, has the cluster's key.")]
+        A copy is never used to sign: `fairpostctl node init --copy` turns it into a server that contributes the \
+        share to the next reconfiguration. If the share is encrypted, the copy has the same passphrase. A copy is \
+        for the current epoch: after each reconfiguration make a new one and destroy the old one, because anyone \
+        with three of four copies and their passphrases has the cluster's key.")]
     Copy {
         /// The server's configuration.
         #[arg(long, value_name = "FILE")]
@@ -70,26 +75,30 @@ pub(crate) enum Share {
         /// A file of mode 0600 with the passphrase; - for standard input [default: ask on the terminal].
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
-        /// Have the copy under the operators' keys instead of a passphrase: as many of them open it together as have to agree on a change.
+        /// Encrypt the backup to the operators' keys instead of a passphrase. Decrypting it requires as many operators
+        /// as approving a change.
         #[arg(long)]
         for_operators: bool,
     },
-    /// As an operator, give your part of the key of a copy that was made with --for-operators.
-    #[command(after_help = "Example:\n  \
-        fairpostctl share key-part --cluster cluster.trust --operator ada.key --out ada.part n1.copy\n\n\
-        No server is asked. Hand the part to the member's owner alone, as you would a passphrase: `fairpostctl node init --copy` takes it. It opens no other copy.")]
+    /// Write this operator's part of the decryption key for a backup made with --for-operators.
+    #[command(
+        after_help = "Example:\n  fairpostctl share key-part --cluster cluster.trust --operator ada.key --out \
+        ada.part n1.copy\n\n\
+        Works offline. Treat the part as a passphrase, and send it only to the member's owner, who passes it to \
+        `fairpostctl node init --copy`. It decrypts no other copy."
+    )]
     KeyPart {
         #[command(flatten)]
         files: Files,
         /// Where to write the part; the file gets mode 0600.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// The copy.
+        /// The backup, from `fairpostctl share copy`.
         copy: PathBuf,
     },
 }
 
-/// Whose share, and with which passphrase.
+/// Options that select the server and the passphrase.
 #[derive(Debug, Args)]
 pub(crate) struct Which {
     #[command(flatten)]
@@ -115,13 +124,14 @@ impl Verb for Share {
             }
             Self::KeyPart { files, out, copy } => {
                 if out.exists() {
-                    bail!("{} is there already, and stays as it is", out.display());
+                    bail!("{} already exists, and was not changed", out.display());
                 }
                 let files = files.or_exported();
                 let (trust, key) = (files.newest_trust()?, operator::read_key(&files.operator()?)?);
                 let name = &share::write_key_part(&copy, trust.view(), &key, &out)?.name;
                 print(&format!(
-                    "{} has your part of the key to the share of {name}: hand it to the owner of {name} alone\n",
+                    "{} contains your part of the decryption key for the share backup of {name}: send it only to the \
+                     owner of {name}\n",
                     out.display()
                 ))?;
             }
@@ -134,7 +144,8 @@ fn open(which: &Which, decrypt_file: bool) -> anyhow::Result<()> {
     let opened = |door: &Door, passphrase: Option<&Passphrase>| {
         block_on(door.open(passphrase))?.map_err(Failure::from)?;
         anyhow::Ok(print(
-            "the share is open: the node signs once the others have told what they hold of it\n",
+            "the key share is unlocked: the server starts signing once its peers confirm that it has not been rolled \
+             back\n",
         )?)
     };
     let Some(config) = &which.node.config else {
@@ -144,13 +155,13 @@ fn open(which: &Which, decrypt_file: bool) -> anyhow::Result<()> {
         if here.joins() {
             block_on(here.open_old(which.passphrase(false)?))?.map_err(Failure::from)?;
             return Ok(print(
-                "the share of the epoch before is open: the server takes part in the change\n",
+                "the previous epoch's key share is unlocked: the server can participate in the reconfiguration\n",
             )?);
         }
         let passphrase = if here.is_encrypted()? { Some(which.passphrase(false)?) } else { None };
         if let (true, Some(passphrase)) = (decrypt_file, passphrase) {
             here.decrypt(passphrase)?;
-            print(&format!("{} has the share without a passphrase\n", here.file().display()))?;
+            print(&format!("the key share in {} is now unencrypted\n", here.file().display()))?;
         }
         opened(&here.door, passphrase)
     })
@@ -159,11 +170,15 @@ fn open(which: &Which, decrypt_file: bool) -> anyhow::Result<()> {
 fn close(which: &Which, keep_open: bool) -> anyhow::Result<()> {
     let closed = |door: &Door| {
         block_on(door.close())?.map_err(Failure::from)?;
-        anyhow::Ok(print("the node has forgotten its share, and signs nothing until it is opened\n")?)
+        anyhow::Ok(print(
+            "the key share is locked: the server has cleared it from memory, and does not sign until it \
+            is unlocked\n",
+        )?)
     };
     let Some(config) = &which.node.config else {
         if which.passphrase_file.is_some() {
-            let problem = "a passphrase encrypts the share's file, which only its own machine has: give --config there, or no --passphrase-file";
+            let problem = "the share file can only be encrypted on the server's own machine: use --config there, or \
+                omit --passphrase-file";
             return Err(Failure::usage(problem).into());
         }
         return closed(&which.node.far()?);
@@ -171,7 +186,7 @@ fn close(which: &Which, keep_open: bool) -> anyhow::Result<()> {
     which.each(&lineage::serving(config)?, |here| {
         if !here.is_encrypted()? {
             here.encrypt(which.passphrase(true)?)?;
-            print(&format!("{} has the share encrypted\n", here.file().display()))?;
+            print(&format!("the key share in {} is encrypted\n", here.file().display()))?;
         } else if which.passphrase_file.is_some() {
             here.check(which.passphrase(false)?)?;
         }
@@ -191,7 +206,7 @@ impl Which {
             let here = Here::open(config, self.node.patience()).map_err(anyhow::Error::from);
             done = done.and(here.and_then(|here| {
                 if here.is_erased() {
-                    Ok(print("the share is erased: its epoch is over\n")?)
+                    Ok(print("the key share was erased, because its epoch has ended\n")?)
                 } else {
                     work(&here)
                 }
@@ -225,8 +240,8 @@ fn passphrase(file: Option<&Path>, is_new: bool) -> anyhow::Result<Passphrase> {
         }
         None => {
             let typed = ask("passphrase: ")?;
-            if is_new && *typed != *ask("the same again: ")? {
-                bail!("the two differ: nothing was done");
+            if is_new && *typed != *ask("repeat the passphrase: ")? {
+                bail!("the passphrases do not match: nothing was done");
             }
             Ok(Passphrase::new(typed.as_bytes())?)
         }

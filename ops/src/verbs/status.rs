@@ -1,4 +1,4 @@
-//! `fairpostctl status`: how every member is, and what that means for the cluster.
+//! `fairpostctl status`: the status of every member, and the cluster's health.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use fairpost_ops::status;
 use crate::shared::{Output, WhichCluster, block_on};
 use crate::{EXITS, Verb};
 
-/// Ask every member how it is, and show what that means for the cluster.
+/// Show the status of every member, and the health of the cluster.
 #[derive(Debug, Parser)]
 #[command(after_help = format!("Example:\n  fairpostctl status --dir demo\n\n{EXITS}"))]
 pub(crate) struct Status {

@@ -1,4 +1,4 @@
-//! `fairpostctl upgrade`: from one version to the next.
+//! `fairpostctl upgrade`: rolling upgrades and the feature level.
 
 use std::fs;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -13,42 +13,42 @@ use fairpost_ops::upgrade::{self, Error, Report};
 use crate::Verb;
 use crate::shared::{AGAIN, DEGRADED, Failure, Output, WhichCluster, block_on, print};
 
-/// From one version to the next: whether all servers have it, and the level by which they judge.
+/// Check a rolling upgrade, and raise the cluster's feature level.
 #[derive(Debug, Parser)]
 pub(crate) enum Upgrade {
-    /// Which version each server runs, and whether the cluster can go to a higher level.
-    #[command(
-        after_help = "Example:\n  fairpostctl upgrade status --dir demo\n\nExit codes: 0 shown, 1 error, 64 wrong usage, 75 nobody answered."
-    )]
+    /// Show each server's version, and whether the feature level can be raised.
+    #[command(after_help = "Example:\n  fairpostctl upgrade status --dir demo\n\n\
+            Exit codes: 0 shown, 1 error, 64 wrong usage, 75 no server answered.")]
     Status {
         #[command(flatten)]
         cluster: WhichCluster,
         #[command(flatten)]
         output: Output,
     },
-    /// Approve the next level as one of several operators: prints a file for whoever finishes the upgrade.
+    /// Approve the next feature level as one of several operators: prints a file for the operator who finishes the
+    /// upgrade.
     #[command(
         after_help = "Example:\n  fairpostctl upgrade approve --cluster cluster.trust --operator ben.key > ben.upgrade"
     )]
     Approve {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// A server that is gone for good; may be given more than once.
+        /// Ignore this permanently lost server; repeatable.
         #[arg(long, value_name = "NAME")]
         without: Vec<String>,
     },
-    /// Have the cluster go to the highest level that all its servers' programs know. There is no way back, neither for the level nor to a version that does
-    /// not know it.
+    /// Raise the feature level to the highest that all servers support. This can't be undone, and rules out a downgrade
+    /// to a version without that level.
     #[command(after_help = "Examples:\n  fairpostctl upgrade finish --dir demo\n  \
         fairpostctl upgrade finish --cluster cluster.trust --operator ada.key --approval ben.upgrade\n\n\
-        Exit codes: 0 done, 1 error, 2 not yet possible, 64 wrong usage, 75 nobody answered.")]
+        Exit codes: 0 done, 1 error, 2 not yet possible, 64 wrong usage, 75 no server answered.")]
     Finish {
         #[command(flatten)]
         cluster: WhichCluster,
-        /// What `fairpostctl upgrade approve` printed for another operator; may be given more than once.
+        /// Another operator's output of `fairpostctl upgrade approve`; repeatable.
         #[arg(long, value_name = "FILE")]
         approval: Vec<PathBuf>,
-        /// A server that is gone for good; may be given more than once.
+        /// Ignore this permanently lost server; repeatable.
         #[arg(long, value_name = "NAME")]
         without: Vec<String>,
     },
@@ -64,7 +64,7 @@ impl Verb for Upgrade {
             }
             Self::Approve { cluster, without } => {
                 if io::stdout().is_terminal() {
-                    return Err(Failure::usage("the approval is no text: redirect it to a file").into());
+                    return Err(Failure::usage("the approval is binary data: redirect it to a file").into());
                 }
                 let key = operator::read_key(&cluster.files.or_exported().operator()?)?;
                 let cluster = cluster.open()?;
@@ -98,7 +98,7 @@ impl Verb for Upgrade {
 
 fn next(report: &Report, without: &[String]) -> Result<fairpost_proto::level::Level, Failure> {
     if report.level.is_none() {
-        return Err(Failure::new(AGAIN, "nobody answered"));
+        return Err(Failure::new(AGAIN, "no server answered"));
     }
     report.next(without).map_err(|error| match error {
         Error::NoMember { .. } => Failure::usage(error),

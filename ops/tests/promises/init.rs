@@ -169,7 +169,7 @@ fn ports_beyond_the_last_one_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let options = |base_port| Options { base_port, ..Options::new(folder.path()) };
     let error = run(&options(65_432)).unwrap_err().to_string();
-    assert_eq!(error, "4 nodes from base port 65432 need ports up to 65536, and the last one is 65535");
+    assert_eq!(error, "4 servers from base port 65432 need ports up to 65536, but the highest port is 65535");
     assert!(run(&options(65_431)).is_ok());
 }
 
@@ -205,7 +205,7 @@ fn a_cluster_that_stands_crashes_only_says_so() {
     let output = command(&["init", "--nodes", "3", "--dir", &target.display().to_string()]);
     assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("crash-tolerant only") && said.contains("at least 4 nodes"), "{said}");
+    assert!(said.contains("crash-tolerant only") && said.contains("at least 4 servers"), "{said}");
     for next in ["fairpostd run --config", "fairpostctl key ceremony --dir", "fairpostctl status --dir"] {
         assert!(said.contains(next), "{next}: {said}");
     }
@@ -412,7 +412,7 @@ fn servers_that_never_met_become_a_proposal_that_two_operators_approve() {
     fs::write(path("cluster.proposal"), merged).unwrap();
     let (shown, _) = output(&["proposal", "show", &path("cluster.proposal")], 0);
     let shown = String::from_utf8(shown).unwrap();
-    assert!(shown.contains("2 of the 2 that it takes: a key ceremony can begin"), "{shown}");
+    assert!(shown.contains("2 of 2 required: a key ceremony can begin"), "{shown}");
     assert!(shown.contains("n3.example.org:7400"), "{shown}");
     assert_eq!(ceremony("cluster.proposal").0, Some(75), "nobody runs");
     // A card that somebody else signed for this key.

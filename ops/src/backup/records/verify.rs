@@ -37,11 +37,18 @@ pub(crate) fn verify(
         if header.cluster != trust.cluster() {
             return Err(damaged(
                 path,
-                format!("it is of cluster {}, and you trust {}", header.cluster, trust.cluster()),
+                format!(
+                    "the file belongs to cluster {}, but the trust file is for cluster {}",
+                    header.cluster,
+                    trust.cluster()
+                ),
             ));
         }
         let unknown = || {
-            format!("it is of epoch {}, and the trust file knows views up to epoch {newest}", header.epoch)
+            format!(
+                "the file belongs to epoch {}, but the trust file only covers epochs up to {newest}",
+                header.epoch
+            )
         };
         let view = trust.view_of(header.epoch).ok_or_else(|| damaged(path, unknown()))?;
         verified.replaces_log = header.replaces_log;
@@ -86,7 +93,9 @@ fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, S
         tokens.add(0, 0, exchange, record.leaf.verdict, token);
     }
     match tokens.verify(&mut OsRng).first() {
-        Some(refused) => Err(format!("exchange {}: the token is not the cluster's", refused.exchange)),
+        Some(refused) => {
+            Err(format!("exchange {}: the token is not a valid signature of this cluster", refused.exchange))
+        }
         None => Ok(batch),
     }
 }
