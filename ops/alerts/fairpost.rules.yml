@@ -10,8 +10,8 @@
 groups:
   - name: fairpost
     rules:
-      # Alarms of a member of which operators know: `fairpostctl alarm acknowledge`. More than f members must say so, and the label `instance` must
-      # be the member's name, as in the examples.
+      # Alarms acknowledged with `fairpostctl alarm acknowledge`. More than f members must report the acknowledgement,
+      # and the label `instance` must be the member's name, as in the examples.
       - record: fairpost:acknowledged
         expr: >-
           label_replace(
@@ -19,7 +19,7 @@ groups:
           >= on (job) group_left () max by (job) (2 * fairpost_quorum - fairpost_members),
           "instance", "$1", "member", "(.*)")
 
-      # How many members don't sign, and operators know of it.
+      # The number of members that are not signing and whose alarm is acknowledged.
       - record: fairpost:known_away
         expr: >-
           count by (job) (
@@ -33,7 +33,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} is down"
-          description: "Prometheus has not got the metrics of {{ $labels.instance }} for two minutes: its process, its machine or the way there is down."
+          description: "Prometheus has not been able to scrape {{ $labels.instance }} for two minutes: the process, the machine or the network path is down."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostmemberdown"
 
       - alert: FairpostNotReady
@@ -43,22 +43,23 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} is not ready"
-          description: "{{ $labels.instance }} runs, and would answer no request: it knows no leader, its share does not work, its clock is wrong, its disk takes no writes, or it is drained."
+          description: "{{ $labels.instance }} is running but can't serve requests: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnotready"
 
       - alert: FairpostRestarts
-        # It is ready a second after each start, so that nothing else holds for long enough.
+        # The server is ready a second after each start, so no other alert stays pending long enough.
         expr: max by (job, instance) (changes(fairpost_start_time_seconds[30m])) > 2
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} starts again and again"
-          description: "{{ $labels.instance }} has started {{ $value }} times within half an hour: something ends it, and it comes back."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is in a restart loop"
+          description: "{{ $labels.instance }} has started {{ $value }} times within half an hour. Check its log for the cause."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostrestarts"
 
       - alert: FairpostQuorumMarginZero
-        # Operators may know of all members that don't sign: then the next failure is loud. A cluster whose quorum is all of it never has a margin. Where no member answers, none signs, and the quorum is what it was
-        # within the last day.
+        # Suppressed while all non-signing members are acknowledged; the next failure then fires. A cluster whose quorum
+        # is all its members never has a margin. If no member answers, none signs, and the quorum is the one seen within
+        # the last day.
         expr: >-
           (sum by (job) (max by (job, instance) (fairpost_signing == bool 1)) or count by (job) (up{job=~"fairpost.*"}) * 0)
           - max by (job) (last_over_time(fairpost_quorum[1d])) <= 0
@@ -70,8 +71,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.job }} stands no further failure"
-          description: "{{ $labels.job }} has {{ $value }} members that sign more than a verdict takes. At 0 the next failure stops it, below 0 it gives no verdicts."
+          summary: "{{ $labels.job }} can't tolerate another failure"
+          description: "{{ $labels.job }} has {{ $value }} signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostquorummarginzero"
 
       - alert: FairpostNoLeader
@@ -80,8 +81,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} knows no leader"
-          description: "{{ $labels.instance }} has known no leader for half a minute. If all members say so, nothing is decided."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has no leader"
+          description: "{{ $labels.instance }} has had no Raft leader for 30 seconds. If all members report this, the cluster makes no progress."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnoleader"
 
       - alert: FairpostLeaderChanges
@@ -89,8 +90,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.job }} changes its leader again and again"
-          description: "{{ $value | humanize }} changes of leader within 15 minutes. Each one delays all requests by about a second."
+          summary: "{{ $labels.job }} has frequent leader changes"
+          description: "{{ $value | humanize }} leader changes within 15 minutes. Each one delays all requests by about a second."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostleaderchanges"
 
       - alert: FairpostSlowFsync
@@ -102,7 +103,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} of {{ $labels.job }} is slow"
-          description: "One of 100 synced writes takes {{ $value | humanizeDuration }} or longer. Every verdict waits for such writes on several members."
+          description: "The 99th percentile of fsync latency is {{ $value | humanizeDuration }}. Every verdict waits for an fsync on several members."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostslowfsync"
 
       - alert: FairpostOverloaded
@@ -126,7 +127,7 @@ groups:
           severity: warning
         annotations:
           summary: "Verdicts of {{ $labels.job }} are slow"
-          description: "One of 100 verdicts of a member takes {{ $value | humanizeDuration }} or longer."
+          description: "The 99th percentile of verdict latency on one member is {{ $value | humanizeDuration }}."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostslowrelease"
 
       - alert: FairpostExchangesStuck
@@ -136,7 +137,7 @@ groups:
           severity: warning
         annotations:
           summary: "Exchanges of {{ $labels.job }} stay undecided"
-          description: "{{ $labels.instance }} has known for {{ $value | humanizeDuration }} of an exchange that was ordered, and lacks votes."
+          description: "An exchange in the log of {{ $labels.instance }} has been waiting for a quorum of votes for {{ $value | humanizeDuration }}."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostexchangesstuck"
 
       - alert: FairpostProofsMissing
@@ -145,8 +146,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} can't prove all verdicts alone"
-          description: "{{ $labels.instance }} has lacked the token or the certificate of an exchange for {{ $value | humanizeDuration }}. If the other servers were lost now, its sender would get no proof."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is missing the proof of a verdict"
+          description: "{{ $labels.instance }} has lacked the threshold signature or quorum certificate of an exchange for {{ $value | humanizeDuration }}. If the other servers were lost now, its sender would get no proof."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostproofsmissing"
 
       - alert: FairpostShareClosed
@@ -155,8 +156,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} signs nothing"
-          description: "The share of {{ $labels.instance }} has not worked for two minutes: it is closed or bad, or the node waits for other members."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is not signing"
+          description: "The key share of {{ $labels.instance }} has been unusable for two minutes: it is locked or invalid, or the server is waiting for other members."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostshareclosed"
 
       - alert: FairpostShareUsedUp
@@ -164,8 +165,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has forgotten what it signed"
-          description: "{{ $labels.instance }} was rolled back, or has lost its witness store. It signs nothing any more, and no restart helps."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has lost the record of what it signed"
+          description: "{{ $labels.instance }} was rolled back, or has lost its witness store. Its key share is permanently disabled; a restart does not help."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostshareusedup"
 
       - alert: FairpostEquivocation
@@ -173,8 +174,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.member }} of {{ $labels.job }} has signed what contradicts itself"
-          description: "Two signatures of {{ $labels.member }} contradict each other: its identity key is in other hands, or its program is not Fairpost's."
+          summary: "{{ $labels.member }} of {{ $labels.job }} has signed conflicting statements"
+          description: "Two signatures of {{ $labels.member }} contradict each other: its identity key is compromised, or it runs modified software."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostequivocation"
 
       - alert: FairpostMemberBlamed
@@ -183,8 +184,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} of {{ $labels.job }} is blamed"
-          description: "At least one member blames {{ $labels.member }} for something that no honest member does, and asks it last for shares."
+          summary: "{{ $labels.member }} of {{ $labels.job }} is accused of Byzantine behaviour"
+          description: "At least one member accuses {{ $labels.member }} of violating the protocol, and asks it for signature shares only as a last resort."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostmemberblamed"
 
       - alert: FairpostBadShares
@@ -192,8 +193,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} of {{ $labels.job }} gives bad shares"
-          description: "{{ $value | humanize }} shares of {{ $labels.member }} within 15 minutes have not verified."
+          summary: "{{ $labels.member }} of {{ $labels.job }} sends invalid signature shares"
+          description: "{{ $value | humanize }} signature shares from {{ $labels.member }} failed verification within 15 minutes."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostbadshares"
 
       - alert: FairpostForks
@@ -202,7 +203,7 @@ groups:
           severity: critical
         annotations:
           summary: "The evidence logs of {{ $labels.job }} differ"
-          description: "{{ $labels.instance }} got votes on another evidence log than its own. A member shows different things to different members."
+          description: "{{ $labels.instance }} received votes for an evidence log that differs from its own. A member is sending conflicting data to different peers."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostforks"
 
       - alert: FairpostEpochHalfEnded
@@ -211,8 +212,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A change of {{ $labels.job }} hangs"
-          description: "Some servers have signed that their epoch ends, and too few others have. What is sealed after that is not decided."
+          summary: "A reconfiguration of {{ $labels.job }} is stuck"
+          description: "Some servers have signed the end of their epoch, but fewer than a quorum. Mails sealed after that time get no verdict until the reconfiguration completes."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochhalfended"
 
       - alert: FairpostNextServerFails
@@ -220,8 +221,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "An epoch other than the current one fails at {{ $labels.instance }} of {{ $labels.job }}"
-          description: "The current epoch is served. The previous or the next one fails again and again."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} can't run the previous or next epoch"
+          description: "The current epoch is being served, but the server for the previous or the next one fails repeatedly."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnextserverfails"
 
       - alert: FairpostHistoryAtRisk
@@ -230,8 +231,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Too few members of {{ $labels.job }} hold a past epoch"
-          description: "Less than a quorum of the current members holds it. Keep the machines of former members running."
+          summary: "Too few members of {{ $labels.job }} store a past epoch"
+          description: "Fewer than a quorum of the current members have a copy of the epoch. Keep the machines of former members running."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairposthistoryatrisk"
 
       - alert: FairpostEpochNotRetired
@@ -239,8 +240,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} lacks the epoch before"
-          description: "The last deadline of the epoch before is over, and this member still does not hold its history."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is missing the previous epoch's history"
+          description: "The last deadline of the previous epoch has passed, and this member still has no copy of its history."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochnotretired"
 
       - alert: FairpostShareNotErased
@@ -249,8 +250,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has not erased its share"
-          description: "Its epoch is over. Each share of that epoch that is left is a part of the cluster's key."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has not erased an old key share"
+          description: "The share's epoch has ended. Every remaining share of that epoch is still a part of the cluster's key."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostsharenoterased"
 
       - alert: FairpostNewEra
@@ -258,8 +259,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.job }} stood still, and has begun its log anew"
-          description: "Nothing was decided for a while, although enough servers were there. It was era {{ $value }} that began."
+          summary: "{{ $labels.job }} stalled, and has reset its Raft log"
+          description: "The cluster made no progress although a quorum was available. It has reset its Raft log and started era {{ $value }}."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnewera"
 
       - alert: FairpostSnapshotFork
@@ -268,7 +269,7 @@ groups:
           severity: critical
         annotations:
           summary: "A snapshot of {{ $labels.job }} contradicts what a quorum has signed"
-          description: "{{ $labels.instance }} was sent a snapshot that contradicts its ledger, and has refused it."
+          description: "{{ $labels.instance }} rejected a snapshot that contradicts its ledger."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostsnapshotfork"
 
       - alert: FairpostClockSkew
@@ -280,11 +281,11 @@ groups:
           severity: warning
         annotations:
           summary: "Clocks of {{ $labels.job }} differ"
-          description: "The clocks of {{ $labels.member }} and {{ $labels.instance }} differ by {{ $value | humanizePercentage }} of what the view allows. At 100 % one of them does not vote any more."
+          description: "The clocks of {{ $labels.member }} and {{ $labels.instance }} differ by {{ $value | humanizePercentage }} of the allowed skew. At 100 % one of them stops voting."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostclockskew"
 
       - alert: FairpostCertificateExpiry
-        # A server's is renewed in a moment. An authority's end may take a new cluster.
+        # A server's certificate is quick to renew; replacing a CA takes much longer.
         expr: >-
           min by (job, instance, kind) (fairpost_certificate_not_after_timestamp_seconds{kind="tls"}) - time() < 30 * 86400
           or min by (job, instance, kind) (fairpost_certificate_not_after_timestamp_seconds{kind="anchor"}) - time() < 365 * 86400
@@ -292,12 +293,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A certificate of {{ $labels.job }} ends soon"
-          description: "The certificate of kind {{ $labels.kind }} that {{ $labels.instance }} has ends in {{ $value | humanizeDuration }}."
+          summary: "A certificate of {{ $labels.job }} expires soon"
+          description: "A certificate of kind {{ $labels.kind }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostcertificateexpiry"
 
       - alert: FairpostDiskFilling
-        # A member that takes a snapshot has a second ledger beside the first for a while.
+        # A member that installs a snapshot temporarily has a second copy of the ledger.
         expr: >-
           min by (job, instance) (fairpost_disk_free_bytes / fairpost_disk_size_bytes) < 0.33 unless on (job, instance) fairpost:acknowledged{alarm="disk"}
           or min by (job, instance) (predict_linear(fairpost_disk_free_bytes[6h], 86400)) < 0 unless on (job, instance) fairpost:acknowledged{alarm="disk"}
@@ -305,8 +306,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} of {{ $labels.job }} fills"
-          description: "The file system of the data folder is full within a day if it goes on like this, or has less than a third left: a snapshot may not fit."
+          summary: "The disk of {{ $labels.instance }} of {{ $labels.job }} is filling up"
+          description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdiskfilling"
 
       - alert: FairpostDiskFullSoon
@@ -315,8 +316,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} will take no new exchanges within a day"
-          description: "The disk of {{ $labels.instance }} fills. Servers fill alike: see to all of them."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} will start rejecting new exchanges within a day"
+          description: "The disk of {{ $labels.instance }} is filling up. All servers grow at the same rate, so check all of them."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdiskfullsoon"
 
       - alert: FairpostDiskFull
@@ -324,8 +325,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} takes no new exchanges: its disk is full"
-          description: "{{ $labels.instance }} goes on giving verdicts and proofs. Make room on its disk: it goes on by itself."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} rejects new exchanges: its disk is full"
+          description: "{{ $labels.instance }} still serves verdicts and proofs. Free up disk space; it then recovers automatically."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdiskfull"
 
       - alert: FairpostRejectedSpike
@@ -340,5 +341,5 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} rejects many requests"
-          description: "{{ $value | humanize }} requests a second are rejected as {{ $labels.reason }}."
+          description: "{{ $value | humanize }} requests per second are rejected with reason {{ $labels.reason }}."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostrejectedspike"

@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: "No gateway of {{ $labels.job }} answers"
-          description: "Customers' mails wait in Postfix, and recipients can't open theirs. Prometheus has got no metrics for two minutes."
+          description: "Customers' mails are queued in Postfix, and recipients can't open theirs. Prometheus has scraped no gateway for two minutes."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaydown"
 
       - alert: FairpostGatewayMissing
@@ -20,7 +20,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} is down"
-          description: "Prometheus has not got the metrics of {{ $labels.instance }} for ten minutes. Other gateways that share its database do its work."
+          description: "Prometheus has not been able to scrape {{ $labels.instance }} for ten minutes. Other gateways that share its database take over its work."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaymissing"
 
       - alert: FairpostGatewayUnhealthy
@@ -30,7 +30,7 @@ groups:
           severity: critical
         annotations:
           summary: "The database of {{ $labels.instance }} of {{ $labels.job }} does not answer"
-          description: "{{ $labels.instance }} takes no mails and opens none until its database answers."
+          description: "{{ $labels.instance }} can't accept or open mails until its database is available again."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayunhealthy"
 
       - alert: FairpostGatewayTasksOverdue
@@ -39,8 +39,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Nobody does the work of {{ $labels.job }}"
-          description: "{{ $value }} tasks should have been done more than five minutes ago: sealed mails and receipts are not sent."
+          summary: "The task queue of {{ $labels.job }} is not being processed"
+          description: "{{ $value }} tasks are more than five minutes overdue: sealed mails and notifications are not being sent."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaytasksoverdue"
 
       - alert: FairpostGatewayTasksFail
@@ -52,8 +52,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Tasks of {{ $labels.job }} fail: {{ $labels.task }}"
-          description: "{{ $value | humanizePercentage }} of all tries to {{ $labels.task }} have failed within half an hour. They are tried again."
+          summary: "Tasks of {{ $labels.job }} are failing: {{ $labels.task }}"
+          description: "{{ $value | humanizePercentage }} of all {{ $labels.task }} attempts failed within half an hour. They are retried."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaytasksfail"
 
       - alert: FairpostGatewayRelayRefuses
@@ -62,7 +62,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Postfix refuses {{ $labels.instance }} of {{ $labels.job }}"
+          summary: "Postfix rejects mail from {{ $labels.instance }} of {{ $labels.job }}"
           description: "Postfix has answered with a 5xx that is about the gateway, not about a mail. Invitations and notifications are retried; codes are not sent."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayrelayrefuses"
 
@@ -72,8 +72,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Mails wait for {{ $labels.job }}"
-          description: "The gateway has told Postfix for half an hour to come again later: customers' mails are not sealed."
+          summary: "{{ $labels.job }} is deferring mail"
+          description: "The gateway has answered Postfix with temporary failures for half an hour: customers' mails are not being sealed."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaydeferred"
 
       - alert: FairpostGatewayCodesWrong
@@ -81,7 +81,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Somebody tries codes at {{ $labels.job }}"
+          summary: "Possible guessing of one-time codes at {{ $labels.job }}"
           description: "{{ $value | humanize }} wrong codes within an hour."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaycodeswrong"
 
@@ -92,7 +92,7 @@ groups:
           severity: warning
         annotations:
           summary: "Clusters answer {{ $labels.job }} slowly"
-          description: "One of ten answers takes {{ $value | humanizeDuration }} or longer: recipients wait for their mails."
+          description: "The 90th percentile of cluster response time is {{ $value | humanizeDuration }}: recipients have to wait for their mails."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayclusterslow"
 
       - alert: FairpostGatewayAuthorityExpiry
@@ -101,8 +101,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "An authority of {{ $labels.job }} ends soon"
-          description: "The certificate of the authority for {{ $labels.authority }} ends in {{ $value | humanizeDuration }}. Then nobody whom it certified can take part."
+          summary: "A CA certificate of {{ $labels.job }} expires soon"
+          description: "The CA certificate for {{ $labels.authority }} expires in {{ $value | humanizeDuration }}. After that, the user certificates that it issued are rejected."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayauthorityexpiry"
 
       - alert: FairpostGatewaySealFails
@@ -111,8 +111,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} can't seal certificates"
-          description: "Senders wait for their certificates until the HSM and the time-stamp authority answer. Nothing is lost."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} can't sign delivery certificates"
+          description: "Delivery certificates are delayed until the HSM and the time-stamp authority answer. Nothing is lost."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaysealfails"
 
       - alert: FairpostGatewaySealExpiry
@@ -121,8 +121,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The seal's certificate of {{ $labels.job }} expires soon"
-          description: "It expires within 30 days. Then no delivery certificate is written."
+          summary: "The electronic seal certificate of {{ $labels.job }} expires soon"
+          description: "It expires within 30 days. After that, no delivery certificates are issued."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaysealexpiry"
 
       - alert: FairpostGatewayFactorServiceFails

@@ -12,8 +12,8 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;
 use serde::Serialize;
 
-use crate::cluster::{Cluster, Said, Stranger};
-use crate::member::{Unknown, find};
+use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
+use crate::member::{UnknownMember, find};
 use crate::table;
 
 /// The version of the JSON form.
@@ -24,19 +24,13 @@ const VERSION: u32 = 1;
 pub enum Error {
     /// There is no such member.
     #[error(transparent)]
-    Unknown(#[from] Unknown),
+    Unknown(#[from] UnknownMember),
     /// There is no such kind.
     #[error("unknown alarm kind {word:?}; the kinds are {}", Kind::ALL.map(Kind::word).join(", "))]
-    Kind {
-        /// The word.
-        word: String,
-    },
+    Kind { word: String },
     /// It is about a member, and none was named; or the other way round.
     #[error("the alarm {kind} applies to {}", if kind.is_members() { "one member: specify which" } else { "the whole cluster: don't specify a member" })]
-    Whose {
-        /// The kind.
-        kind: Kind,
-    },
+    Whose { kind: Kind },
     /// There is nothing to acknowledge.
     #[error("{whose} has no active alarm: to acknowledge one in advance, specify its kind with --alarm")]
     Nothing {
@@ -45,12 +39,12 @@ pub enum Error {
     },
     /// The operator's key is none of the cluster's.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
 }
 
 /// Serialised, the JSON form of `fairpostctl alarm list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct List {
+pub struct AlarmList {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
@@ -61,7 +55,7 @@ pub struct List {
     pub acknowledged: Vec<Acknowledgement>,
 }
 
-impl List {
+impl AlarmList {
     /// The alarms of this report.
     pub fn new(report: &Report) -> Self {
         let (cluster, alarms) = (report.cluster.clone(), report.alarm_details.clone());
@@ -109,16 +103,16 @@ fn day(time: &str) -> &str {
     time.get(..10).unwrap_or(time)
 }
 
-/// What is to be acknowledged, or no more.
+/// The alarms to acknowledge, or to stop acknowledging.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct AcknowledgeRequest {
     /// The member that it is about, if it is about one.
     pub member: Option<String>,
     /// The kinds: never none.
     pub kinds: Vec<Kind>,
 }
 
-impl Wanted {
+impl AcknowledgeRequest {
     /// These kinds of alarms of a member, or of the whole cluster; without any, those that it has now, or, `to_forget`, that are
     /// acknowledged.
     ///
@@ -163,7 +157,7 @@ impl Wanted {
         cluster: &Cluster,
         until: Timestamp,
         comment: &str,
-    ) -> Result<Vec<Said<()>>, Stranger> {
+    ) -> Result<Vec<MemberResponse<()>>, OperatorKeyRejected> {
         cluster
             .each(async |mut client| {
                 for kind in &self.kinds {
@@ -183,7 +177,7 @@ impl Wanted {
 }
 
 /// Whether what these members have taken counts.
-pub fn counts<T>(view: &View, said: &[Said<T>]) -> bool {
+pub fn counts<T>(view: &View, said: &[MemberResponse<T>]) -> bool {
     said.iter().filter(|(_, answer)| answer.is_ok()).count() > view.quorum().f()
 }
 
@@ -206,7 +200,7 @@ mod tests {
         let report = Report::new(view, &probes, Timestamp::from_seconds(1).unwrap());
         let wanted = |member: Option<&str>, words: &[&str]| {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-            Wanted::new(view, &report, member, &words, false)
+            AcknowledgeRequest::new(view, &report, member, &words, false)
         };
         assert_eq!(wanted(Some("n4"), &[]).unwrap().kinds, [Kind::NoAnswer]);
         assert_eq!(wanted(Some("n4"), &["disk", "disk"]).unwrap().kinds, [Kind::Disk]);
@@ -220,7 +214,7 @@ mod tests {
             let error = wanted(member, words).unwrap_err().to_string();
             assert!(error.contains(says), "{says:?}: {error}");
         }
-        let list = List::new(&report);
+        let list = AlarmList::new(&report);
         assert!(list.is_loud() && list.table().contains("no-answer  n4      no"), "{}", list.table());
     }
 }

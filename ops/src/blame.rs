@@ -7,12 +7,12 @@
 //! returned only if it convicts the member under the given trust file ([`proof_against`]; test
 //! `only_a_proof_that_convicts_the_member_is_given_out`).
 
-mod show;
+mod render;
 
 use std::collections::BTreeSet;
 
 use fairpost_api::v1::{
-    Blames, ClearBlameRequest, GetBlamesRequest, GetRefusalsRequest, Refusal as RefusalMessage,
+    Blames, ClearBlameRequest, GetBlamesRequest, GetRefusalsRequest, SigningRefusal as RefusalMessage,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::misconduct::{self, Culprit, Misconduct};
@@ -20,10 +20,10 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 use serde::Serialize;
 
-use crate::cluster::{Cluster, Said, Stranger};
+use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
 
-pub(crate) use show::silent;
-pub use show::{cleared, refusals_table, table};
+pub(crate) use render::silent;
+pub use render::{cleared, refusals_table, table};
 
 /// The version of the JSON forms.
 const VERSION: u32 = 1;
@@ -38,21 +38,20 @@ pub struct Report {
     /// The cluster's id.
     pub cluster: String,
     /// What each node blames members for.
-    pub blames: Vec<Blame>,
+    pub blames: Vec<Accusation>,
     /// The last time that each node was told to clear a member.
-    pub cleared: Vec<Clearing>,
+    pub cleared: Vec<ClearedAccusation>,
     /// Nodes that did not answer.
-    pub unreached: Vec<Unreached>,
+    pub unreached: Vec<UnreachableServer>,
 }
 
-/// What a node blames a member for, of one kind.
+/// One server's accusation of one kind against a member.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Blame {
+pub struct Accusation {
     /// The node that says so.
     pub node: String,
     /// Whom it blames: a name, or the identity of one who is no member any more.
     pub member: String,
-    /// The kind.
     pub kind: &'static str,
     /// When the first was found.
     pub first: String,
@@ -66,12 +65,10 @@ pub struct Blame {
     pub proof: bool,
 }
 
-/// That a member was cleared on a node.
+/// A record that an operator cleared a member on one server.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Clearing {
-    /// The node.
+pub struct ClearedAccusation {
     pub node: String,
-    /// The member.
     pub member: String,
     /// When.
     pub time: String,
@@ -81,36 +78,31 @@ pub struct Clearing {
 
 /// A node that did not answer.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Unreached {
-    /// Its name.
+pub struct UnreachableServer {
     pub node: String,
-    /// Why not.
     pub error: String,
 }
 
 /// Serialised, the JSON form of `fairpostctl refusals`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Refusals {
+pub struct SigningRefusalReport {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
     /// What nodes did not sign, the newest first.
-    pub refusals: Vec<Refusal>,
+    pub refusals: Vec<SigningRefusal>,
     /// Nodes that did not answer.
-    pub unreached: Vec<Unreached>,
+    pub unreached: Vec<UnreachableServer>,
 }
 
 /// Something that a node did not sign.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Refusal {
-    /// The node.
+pub struct SigningRefusal {
     pub node: String,
     /// What was asked for: vote, statement, acknowledgement or share.
     pub asked: String,
-    /// The exchange.
     pub exchange: String,
-    /// The round.
     pub round: u32,
     /// The rule, in a word.
     pub reason: String,
@@ -129,7 +121,10 @@ pub struct Refusal {
 /// # Errors
 ///
 /// If they refuse the operator's key, as for all calls here.
-pub async fn ask(cluster: &Cluster, member: Option<&str>) -> Result<Vec<Said<Blames>>, Stranger> {
+pub async fn ask(
+    cluster: &Cluster,
+    member: Option<&str>,
+) -> Result<Vec<MemberResponse<Blames>>, OperatorKeyRejected> {
     let member = member.unwrap_or_default();
     cluster
         .each(async |mut client| {
@@ -158,7 +153,7 @@ fn bounded(mut answer: Blames) -> Blames {
 }
 
 /// Has all members clear one; gives how many kinds of blame went with it on each.
-pub async fn clear(cluster: &Cluster, member: &str) -> Result<Vec<Said<u64>>, Stranger> {
+pub async fn clear(cluster: &Cluster, member: &str) -> Result<Vec<MemberResponse<u64>>, OperatorKeyRejected> {
     cluster
         .each(async |mut client| {
             let request = ClearBlameRequest { member: member.to_owned() };
@@ -168,7 +163,9 @@ pub async fn clear(cluster: &Cluster, member: &str) -> Result<Vec<Said<u64>>, St
 }
 
 /// Asks all members why they did not sign.
-pub async fn refusals(cluster: &Cluster) -> Result<Vec<Said<Vec<RefusalMessage>>>, Stranger> {
+pub async fn refusals(
+    cluster: &Cluster,
+) -> Result<Vec<MemberResponse<Vec<RefusalMessage>>>, OperatorKeyRejected> {
     cluster
         .each(async |mut client| {
             client.get_refusals(GetRefusalsRequest {}).await.map(|answer| answer.into_inner().refusals)
@@ -178,20 +175,20 @@ pub async fn refusals(cluster: &Cluster) -> Result<Vec<Said<Vec<RefusalMessage>>
 
 impl Report {
     /// What these answers amount to.
-    pub fn new(view: &View, said: &[Said<Blames>]) -> Self {
+    pub fn new(view: &View, said: &[MemberResponse<Blames>]) -> Self {
         let (mut blames, mut clearings) = (Vec::new(), Vec::new());
         for (node, answer) in answers(said) {
-            blames.extend(answer.blames.iter().map(|blame| Blame {
+            blames.extend(answer.blames.iter().map(|blame| Accusation {
                 node: node.to_owned(),
                 member: named(&blame.member, &blame.identity),
-                kind: show::kind(blame.kind()),
+                kind: render::kind(blame.kind()),
                 first: time(blame.first_millis),
                 last: time(blame.last_millis),
                 count: blame.count,
                 subject: printable(&blame.subject),
                 proof: blame.transferable,
             }));
-            clearings.extend(answer.cleared.iter().map(|cleared| Clearing {
+            clearings.extend(answer.cleared.iter().map(|cleared| ClearedAccusation {
                 node: node.to_owned(),
                 member: named(&cleared.member, &cleared.identity),
                 time: time(cleared.time_millis),
@@ -203,13 +200,13 @@ impl Report {
     }
 }
 
-impl Refusals {
+impl SigningRefusalReport {
     /// What these answers amount to.
-    pub fn new(view: &View, said: &[Said<Vec<RefusalMessage>>]) -> Self {
-        let mut newest: Vec<(u64, Refusal)> = Vec::new();
+    pub fn new(view: &View, said: &[MemberResponse<Vec<RefusalMessage>>]) -> Self {
+        let mut newest: Vec<(u64, SigningRefusal)> = Vec::new();
         for (node, answer) in answers(said) {
             newest.extend(answer.iter().map(|refused| {
-                let refusal = Refusal {
+                let refusal = SigningRefusal {
                     node: node.to_owned(),
                     asked: printable(&refused.asked),
                     exchange: ExchangeId::from_slice(&refused.exchange)
@@ -235,7 +232,7 @@ impl Refusals {
 pub fn proof_against(
     trust: &Trust,
     member: &str,
-    said: &[Said<Blames>],
+    said: &[MemberResponse<Blames>],
 ) -> Option<(Vec<u8>, misconduct::Conviction)> {
     let identity = trust.view().member_by_name(member).map(|(_, member)| member.key_id())?;
     let blames = answers(said).flat_map(|(_, answer)| &answer.blames);
@@ -254,8 +251,8 @@ pub fn proof_against(
 /// yet to be seen.
 pub async fn kept_proofs(
     cluster: &Cluster,
-    said: &[Said<Blames>],
-) -> Result<Vec<(String, Misconduct)>, Stranger> {
+    said: &[MemberResponse<Blames>],
+) -> Result<Vec<(String, Misconduct)>, OperatorKeyRejected> {
     let view = cluster.view();
     let blames = answers(said).flat_map(|(_, answer)| &answer.blames);
     let blamed: BTreeSet<&str> =
@@ -273,13 +270,13 @@ pub async fn kept_proofs(
     Ok(proofs)
 }
 
-pub(crate) fn answers<T>(said: &[Said<T>]) -> impl Iterator<Item = (&str, &T)> {
+pub(crate) fn answers<T>(said: &[MemberResponse<T>]) -> impl Iterator<Item = (&str, &T)> {
     said.iter().filter_map(|(node, answer)| answer.as_ref().ok().map(|answer| (node.as_str(), answer)))
 }
 
-pub(crate) fn unreached<T>(said: &[Said<T>]) -> Vec<Unreached> {
+pub(crate) fn unreached<T>(said: &[MemberResponse<T>]) -> Vec<UnreachableServer> {
     let silent = said.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().err()?)));
-    silent.map(|(node, error)| Unreached { node: node.clone(), error: error.clone() }).collect()
+    silent.map(|(node, error)| UnreachableServer { node: node.clone(), error: error.clone() }).collect()
 }
 
 /// A member's name; of one who is no member any more, the identity.

@@ -32,8 +32,8 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
-use crate::cluster::Stranger;
-use crate::doctor::Subject;
+use crate::cluster::OperatorKeyRejected;
+use crate::doctor::CheckTargets;
 use crate::settings::{self, Settings};
 use crate::status::{self, probe};
 use crate::{blame, cert, doctor};
@@ -48,12 +48,7 @@ const LOG: u64 = 4 << 20;
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// What must not get out can't be looked for.
     #[error(
         "can't include logs, because the servers' secrets can't be read and so can't be redacted: {problem}; fix \
@@ -65,19 +60,15 @@ pub enum Error {
     },
     /// The file is there already.
     #[error("{path} already exists, and was not changed; choose another file")]
-    Exists {
-        /// The file.
-        path: PathBuf,
-    },
+    Exists { path: PathBuf },
     /// The members refuse the operator's key.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
     /// A report can't be written down.
     #[error("can't write {name}: {source}")]
     Json {
         /// The report.
         name: String,
-        /// Why.
         source: serde_json::Error,
     },
 }
@@ -110,7 +101,7 @@ struct About {
 /// key. What is half written is removed.
 pub async fn make(
     options: &Options,
-    subject: &Subject,
+    subject: &CheckTargets,
     checked: &doctor::Report,
     now: Timestamp,
 ) -> Result<Vec<String>, Error> {
@@ -270,7 +261,7 @@ mod tests {
     async fn bundle(folder: &Path, configs: &[&str], logs: &[&str]) -> Result<Vec<String>, Error> {
         let paths = |names: &[&str]| names.iter().map(|name| folder.join(name)).collect();
         let options = Options { out: folder.join("bundle.tar"), logs: paths(logs) };
-        let subject = Subject { configs: paths(configs), cluster: None, patience: Duration::ZERO };
+        let subject = CheckTargets { configs: paths(configs), cluster: None, patience: Duration::ZERO };
         let checked = doctor::Report { version: 1, worst: doctor::Level::Ok, checks: vec![] };
         make(&options, &subject, &checked, Timestamp::EPOCH).await
     }

@@ -70,7 +70,6 @@ pub enum Error {
     Dead {
         /// Which attempt.
         attempt: u32,
-        /// Why.
         why: String,
         /// The members that are named in it.
         named: Vec<String>,
@@ -91,7 +90,6 @@ pub enum Error {
     Transcript {
         /// Who gave it.
         node: String,
-        /// What is wrong with it.
         source: Box<TranscriptError>,
     },
     /// A transcript is of another proposal.
@@ -119,18 +117,18 @@ pub struct Options {
     pub timeout: Duration,
 }
 
-/// How far it is, in words.
+/// The ceremony's progress, as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct ProgressLine {
     /// How many of the six steps are done.
     pub done: u8,
     /// What is going on, and for whom it waits.
     pub text: String,
 }
 
-/// A key that was made.
+/// The result of a completed ceremony.
 #[derive(Clone, Debug, Serialize)]
-pub struct Made {
+pub struct GeneratedKey {
     /// The version of this form.
     pub version: u32,
     /// The cluster's id.
@@ -142,7 +140,7 @@ pub struct Made {
     /// The members by name, and how they are.
     pub members: Vec<Member>,
     /// What members did that no honest one does.
-    pub misdeeds: Vec<Misdeed>,
+    pub misdeeds: Vec<Misconduct>,
     /// The trust file's content.
     #[serde(skip)]
     pub trust: Trust,
@@ -151,7 +149,6 @@ pub struct Made {
 /// A member at the end.
 #[derive(Clone, Debug, Serialize)]
 pub struct Member {
-    /// Its name.
     pub name: String,
     /// Whether it took part.
     pub participated: bool,
@@ -161,12 +158,11 @@ pub struct Member {
     pub share: bool,
 }
 
-/// What a member did.
+/// A member's violation of the protocol.
 #[derive(Clone, Debug, Serialize)]
-pub struct Misdeed {
+pub struct Misconduct {
     /// In which attempt.
     pub attempt: u32,
-    /// Its name.
     pub member: String,
     /// What it did.
     pub what: String,
@@ -199,8 +195,8 @@ pub async fn run(
     operator: &Operator,
     key: &SigningKey,
     options: &Options,
-    mut tell: impl FnMut(&Line),
-) -> Result<Made, Error> {
+    mut tell: impl FnMut(&ProgressLine),
+) -> Result<GeneratedKey, Error> {
     let begun = Instant::now();
     let participants = participants(proposal, &options.without)?;
     let begin = |attempt| {
@@ -214,7 +210,7 @@ pub async fn run(
     let enough = proposal.quorum().f() + 1;
     // The attempt that this run wants at least.
     let mut wanted = (!options.again).then_some(1);
-    let (mut last, mut found) = (None::<Line>, None::<Found>);
+    let (mut last, mut found) = (None::<ProgressLine>, None::<Found>);
     // Each node that says it has finished is asked for its transcript until that has come, right or wrong.
     let (mut reading, mut asked) = (JoinSet::new(), BTreeSet::new());
     let (mut faults, mut unread) = (Vec::new(), BTreeMap::new());
@@ -377,7 +373,7 @@ fn describe(
     answers: &[Answer],
     agreed: Option<&CeremonyProgress>,
     mut problems: Vec<String>,
-) -> Option<Line> {
+) -> Option<ProgressLine> {
     for (node, answer) in nodes.iter().zip(answers) {
         let name = &node.name;
         match answer {
@@ -396,7 +392,7 @@ fn describe(
         }
     }
     let Some(progress) = agreed else {
-        return (!problems.is_empty()).then(|| Line { done: 0, text: problems.join("; ") });
+        return (!problems.is_empty()).then(|| ProgressLine { done: 0, text: problems.join("; ") });
     };
     let (done, doing) = match progress.step() {
         CeremonyStep::Unspecified | CeremonyStep::NotBegun => (0, "not started"),
@@ -428,11 +424,11 @@ fn describe(
         text.push_str("; ");
         text.push_str(&problem);
     }
-    Some(Line { done, text })
+    Some(ProgressLine { done, text })
 }
 
 /// What was made, once the others have had a little time to finish as well.
-async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: Duration) -> Made {
+async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: Duration) -> GeneratedKey {
     let Found { ceremony, trust, .. } = found;
     let since = Instant::now();
     let members = loop {
@@ -456,13 +452,13 @@ async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: 
     let progress = ceremony.progress();
     let name =
         |index: u16| proposal.member(index).map_or_else(String::new, |(member, _)| member.name.clone());
-    let misdeeds = progress.misdeeds.iter().map(|misdeed| Misdeed {
+    let misdeeds = progress.misdeeds.iter().map(|misdeed| Misconduct {
         attempt: misdeed.attempt,
         member: name(misdeed.member),
         what: misdeed.offence.to_string(),
         proven: misdeed.offence.convicts(),
     });
-    Made {
+    GeneratedKey {
         version: VERSION,
         cluster: trust.cluster().to_string(),
         proposal: proposal.digest().to_string(),

@@ -40,12 +40,7 @@ pub enum Error {
     Key(#[from] operator::Error),
     /// The node's address.
     #[error("the address of {name}: {source}")]
-    Address {
-        /// The node.
-        name: String,
-        /// What is wrong with it.
-        source: TargetError,
-    },
+    Address { name: String, source: TargetError },
     /// No certificate can be made.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
@@ -148,9 +143,9 @@ impl Report {
     }
 }
 
-/// What came of a renewal.
+/// The result of a renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Renewed {
+pub struct RenewedCertificate {
     /// The end of the new certificate, if it says so.
     pub not_after: Option<Timestamp>,
     /// Why the node does not show it yet, if it does not.
@@ -163,11 +158,11 @@ pub struct Renewed {
 /// # Errors
 ///
 /// If the files do not go together, or can't be written: then all is as it was.
-pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<Renewed, Error> {
+pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<RenewedCertificate, Error> {
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
     // They all show the same file.
     let servers =
-        crate::lineage::serving(config)?.iter().map(|path| load(path)).collect::<Result<Vec<_>, _>>()?;
+        crate::local_epochs::serving(config)?.iter().map(|path| load(path)).collect::<Result<Vec<_>, _>>()?;
     let config = load(config)?;
     let trust = settings::own_trust(&config)?;
     let (member, identity) = settings::identify(&config, trust.view().members(), &config.trust)?;
@@ -191,7 +186,7 @@ pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<
     };
     let told = tokio::time::timeout(patience, telling).await;
     let told = told.unwrap_or_else(|_| Err(format!("no answer within {patience:?}")));
-    Ok(Renewed { not_after: made.not_after(), not_shown: told.err() })
+    Ok(RenewedCertificate { not_after: made.not_after(), not_shown: told.err() })
 }
 
 /// The user and the group that a node runs as: its data is theirs, or the folder that its data is to be in. The identity may be a

@@ -27,7 +27,7 @@ const ANSWER: usize = 64 << 20;
 /// The largest one to auditors: a piece of an export is a quarter of a mebibyte, and a record.
 const RECORDS: usize = 8 << 20;
 
-/// A cluster, and who asks its members.
+/// A cluster's trust file, and the operator who calls its members.
 pub struct Cluster {
     /// What is known of it.
     pub trust: Trust,
@@ -37,13 +37,13 @@ pub struct Cluster {
     pub patience: Duration,
 }
 
-/// What a node said, or why it said nothing.
-pub type Said<T> = (String, Result<T, String>);
+/// A member's name, with its response or the reason why there is none.
+pub type MemberResponse<T> = (String, Result<T, String>);
 
-/// Nobody answers but to refuse the operator's key.
+/// Every member that answered rejected the operator's key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this key is not an operator key of this cluster: {reason} ({})", by.join(", "))]
-pub struct Stranger {
+pub struct OperatorKeyRejected {
     /// The members that refuse it.
     pub by: Vec<String>,
     /// What the first of them says.
@@ -119,7 +119,7 @@ impl Cluster {
     pub(crate) async fn each<T>(
         &self,
         call: impl AsyncFn(AdminClient<Channel>) -> Result<T, tonic::Status>,
-    ) -> Result<Vec<Said<T>>, Stranger> {
+    ) -> Result<Vec<MemberResponse<T>>, OperatorKeyRejected> {
         self.each_with(|member| self.admin(member), call).await
     }
 
@@ -128,7 +128,7 @@ impl Cluster {
         &self,
         connect: impl Fn(&Member) -> Result<C, String>,
         call: impl AsyncFn(C) -> Result<T, tonic::Status>,
-    ) -> Result<Vec<Said<T>>, Stranger> {
+    ) -> Result<Vec<MemberResponse<T>>, OperatorKeyRejected> {
         let (connect, call) = (&connect, &call);
         let silent = |problem: String| Failure { problem, refused: false };
         let all = self.view().members().iter().map(|member| async move {
@@ -219,7 +219,7 @@ pub(crate) fn in_epoch<T>(epoch: Option<u32>, message: T) -> tonic::Request<T> {
 }
 
 /// That the operator's key is none of the cluster's, where so many members may lie: one alone could have an outage taken for that.
-fn stranger<T>(said: &[(String, Result<T, Failure>)], faults: usize) -> Option<Stranger> {
+fn stranger<T>(said: &[(String, Result<T, Failure>)], faults: usize) -> Option<OperatorKeyRejected> {
     let refusals = said.iter().filter_map(|(name, answer)| {
         let failure = answer.as_ref().err().filter(|failure| failure.refused)?;
         Some((name, &failure.problem))
@@ -227,7 +227,7 @@ fn stranger<T>(said: &[(String, Result<T, Failure>)], faults: usize) -> Option<S
     let refusals: Vec<(&String, &String)> = refusals.collect();
     let (_, reason) = refusals.first()?;
     let answered = said.iter().any(|(_, answer)| answer.is_ok());
-    (!answered && refusals.len() > faults).then(|| Stranger {
+    (!answered && refusals.len() > faults).then(|| OperatorKeyRejected {
         by: refusals.iter().map(|(name, _)| (*name).clone()).collect(),
         reason: (*reason).clone(),
     })

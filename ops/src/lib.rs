@@ -14,7 +14,7 @@
 //! - [`evidence`]: exports and verifies an evidence log.
 //! - [`exchange`]: inspects stored exchanges.
 //! - [`init`]: creates a whole cluster on one machine.
-//! - [`lineage`]: finds a member's servers of several epochs on one machine.
+//! - [`local_epochs`]: finds a member's servers of several epochs on one machine.
 //! - [`member`]: leadership transfer and draining.
 //! - [`node`]: creates one server's keys, configuration and card.
 //! - [`operator`]: operator keys and authenticated connections.
@@ -43,7 +43,7 @@ pub mod doctor;
 pub mod evidence;
 pub mod exchange;
 pub mod init;
-pub mod lineage;
+pub mod local_epochs;
 mod log_filter;
 pub mod member;
 pub mod node;

@@ -1,43 +1,43 @@
 //! `fairpostctl`: the command-line tool for operators.
 
-mod shared;
-mod verbs;
+mod cli;
+mod commands;
 
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, Parser};
+use cli::{ERROR, ExitError, USAGE, tell};
 use fairpost::arguments::refuse_dash;
-use shared::{ERROR, Failure, USAGE, tell};
 
 /// All subcommands.
 const VERBS: &[Entry] = &[
-    verb::<verbs::init::Init>("init"),
-    verb::<verbs::node::Node>("node"),
-    verb::<verbs::operator::Operator>("operator"),
-    verb::<verbs::proposal::Proposal>("proposal"),
-    verb::<verbs::key::Key>("key"),
-    verb::<verbs::ca::Ca>("ca"),
-    verb::<verbs::status::Status>("status"),
-    verb::<verbs::health::Health>("health"),
-    verb::<verbs::alarm::Alarm>("alarm"),
-    verb::<verbs::change::Change>("change"),
-    verb::<verbs::member::Member>("member"),
-    verb::<verbs::doctor::Doctor>("doctor"),
-    verb::<verbs::upgrade::Upgrade>("upgrade"),
-    verb::<verbs::share::Share>("share"),
-    verb::<verbs::cert::Cert>("cert"),
-    verb::<verbs::debug::Debug>("debug"),
-    verb::<verbs::blame::Blame>("blame"),
-    verb::<verbs::refusals::Refusals>("refusals"),
-    verb::<verbs::bench::Bench>("bench"),
-    verb::<verbs::config::Config>("config"),
-    verb::<verbs::exchange::Exchange>("exchange"),
-    verb::<verbs::evidence::Evidence>("evidence"),
-    verb::<verbs::audit::Audit>("audit"),
-    verb::<verbs::authority::Authority>("authority"),
-    verb::<verbs::backup::Backup>("backup"),
-    verb::<verbs::completions::Completions>("completions"),
-    verb::<verbs::man::Man>("man"),
+    verb::<commands::init::Init>("init"),
+    verb::<commands::node::Node>("node"),
+    verb::<commands::operator::Operator>("operator"),
+    verb::<commands::proposal::Proposal>("proposal"),
+    verb::<commands::key::Key>("key"),
+    verb::<commands::ca::Ca>("ca"),
+    verb::<commands::status::Status>("status"),
+    verb::<commands::health::Health>("health"),
+    verb::<commands::alarm::Alarm>("alarm"),
+    verb::<commands::change::Change>("change"),
+    verb::<commands::member::Member>("member"),
+    verb::<commands::doctor::Doctor>("doctor"),
+    verb::<commands::upgrade::Upgrade>("upgrade"),
+    verb::<commands::share::Share>("share"),
+    verb::<commands::cert::Cert>("cert"),
+    verb::<commands::debug::Debug>("debug"),
+    verb::<commands::blame::Blame>("blame"),
+    verb::<commands::refusals::Refusals>("refusals"),
+    verb::<commands::bench::Bench>("bench"),
+    verb::<commands::config::Config>("config"),
+    verb::<commands::exchange::Exchange>("exchange"),
+    verb::<commands::evidence::Evidence>("evidence"),
+    verb::<commands::audit::Audit>("audit"),
+    verb::<commands::authority::Authority>("authority"),
+    verb::<commands::backup::Backup>("backup"),
+    verb::<commands::completions::Completions>("completions"),
+    verb::<commands::man::Man>("man"),
 ];
 
 /// The headings of `--help`, and the subcommands under each. A heading needs several words: scripts that parse the
@@ -55,11 +55,11 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// The exit codes of subcommands that report the cluster's health.
-const EXITS: &str =
+const HEALTH_EXIT_CODES: &str =
     "Exit codes: 0 healthy, 1 error, 2 degraded, 3 no quorum, 64 wrong usage, 75 no server answered.";
 
 /// A subcommand. `Parser` derives its arguments and its help.
-trait Verb: Parser {
+trait RunCommand: Parser {
     /// Returns the exit code.
     fn run(self) -> anyhow::Result<ExitCode>;
 }
@@ -70,7 +70,7 @@ struct Entry {
     run: fn(&ArgMatches) -> anyhow::Result<ExitCode>,
 }
 
-const fn verb<V: Verb>(name: &'static str) -> Entry {
+const fn verb<V: RunCommand>(name: &'static str) -> Entry {
     Entry { name, command: V::command, run: |arguments| V::from_arg_matches(arguments)?.run() }
 }
 
@@ -92,7 +92,7 @@ fn main() -> ExitCode {
     (verb.run)(arguments).unwrap_or_else(|error| {
         // Without the chain of causes: every error's own text has what it needs of them.
         tell(&error);
-        error.downcast_ref::<Failure>().map_or(ERROR, |failure| failure.code).into()
+        error.downcast_ref::<ExitError>().map_or(ERROR, |failure| failure.code).into()
     })
 }
 
@@ -101,7 +101,7 @@ fn command() -> Command {
     let command = Command::new("fairpostctl")
         .version(env!("CARGO_PKG_VERSION"))
         .about("Administer a Fairpost cluster")
-        .after_help(EXITS)
+        .after_help(HEALTH_EXIT_CODES)
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommands(VERBS.iter().map(|verb| (verb.command)().name(verb.name)));

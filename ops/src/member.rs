@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use crate::cluster::{Cluster, Stranger};
+use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::status::{self, Node, Report, explain};
 use crate::table;
 
@@ -22,8 +22,7 @@ const VERSION: u32 = 1;
 /// The view has no such member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no member {name:?}; the members are {}", members.join(", "))]
-pub struct Unknown {
-    /// The name.
+pub struct UnknownMember {
     pub name: String,
     /// The members' names.
     pub members: Vec<String>,
@@ -34,10 +33,10 @@ pub struct Unknown {
 pub enum Error {
     /// The view has no such member.
     #[error(transparent)]
-    Unknown(#[from] Unknown),
+    Unknown(#[from] UnknownMember),
     /// The members refuse the operator's key.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
     /// Nobody leads, or nobody who answers.
     #[error("the cluster has no known leader to step down; see `fairpostctl status`")]
     NoLeader,
@@ -64,10 +63,7 @@ pub enum Error {
     },
     /// The member that is to lead does already.
     #[error("{name} is already the leader")]
-    Leads {
-        /// Its name.
-        name: String,
-    },
+    Leads { name: String },
     /// The member that is to lead can't, for now.
     #[error(
         "{problem}; {leader} is still the leader. Retry, or let any other member take over: `fairpostctl member \
@@ -76,7 +72,6 @@ pub enum Error {
     NotTaken {
         /// Who leads, and goes on to.
         leader: String,
-        /// Why.
         problem: String,
     },
     /// The leader runs an earlier version.
@@ -91,7 +86,6 @@ pub enum Error {
     /// The member did not do it.
     #[error("{name}: {problem}")]
     Call {
-        /// The member.
         name: String,
         /// What it, or the network, says.
         problem: String,
@@ -113,7 +107,6 @@ pub enum Error {
          was done; bring the others back first (`fairpostctl status`), or use --force"
     )]
     Needed {
-        /// The member.
         name: String,
         /// How many would be left.
         left: usize,
@@ -127,7 +120,6 @@ pub enum Error {
         if *leads { ", and is still the leader" } else { "" }
     )]
     UnderWay {
-        /// The member.
         name: String,
         /// For how long it was waited.
         waited: Duration,
@@ -140,23 +132,21 @@ pub enum Error {
 
 /// Serialised, the JSON form of `fairpostctl member step-down`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Changed {
+pub struct LeaderChange {
     /// Version of this form: 1.
     pub version: u32,
     /// Who led.
     pub before: String,
     /// Who leads now.
     pub leader: String,
-    /// Its term.
     pub term: u64,
 }
 
 /// Serialised, the JSON form of `fairpostctl member drain`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Done {
+pub struct DrainResult {
     /// Version of this form: 1.
     pub version: u32,
-    /// The member.
     pub member: String,
     /// Whether it takes no more requests of parties.
     pub drained: bool,
@@ -167,7 +157,11 @@ pub struct Done {
 /// # Errors
 ///
 /// If `name` does not lead, nobody does, or nobody else is elected in time; or if `to` can't take the lead: then all stays as it was.
-pub async fn step_down(cluster: &Cluster, name: Option<&str>, to: Option<&str>) -> Result<Changed, Error> {
+pub async fn step_down(
+    cluster: &Cluster,
+    name: Option<&str>,
+    to: Option<&str>,
+) -> Result<LeaderChange, Error> {
     for name in name.into_iter().chain(to) {
         find(cluster.view(), name)?;
     }
@@ -211,7 +205,7 @@ pub async fn step_down(cluster: &Cluster, name: Option<&str>, to: Option<&str>) 
             && leader != before
         {
             settle(cluster).await?;
-            return Ok(Changed { version: VERSION, before, leader, term });
+            return Ok(LeaderChange { version: VERSION, before, leader, term });
         }
         sleep(EVERY).await;
     }
@@ -231,7 +225,7 @@ fn leads(report: &Report) -> Option<(String, bool, u64)> {
 /// # Errors
 ///
 /// If it is needed, does not answer, or has not finished in time.
-pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -> Result<Done, Error> {
+pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -> Result<DrainResult, Error> {
     let member = find(cluster.view(), name)?;
     if !force {
         can_spare(cluster, name).await?;
@@ -241,7 +235,7 @@ pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -
         let Drained { under_way, leads } = set(cluster, member, true).await?;
         if under_way == 0 && !leads {
             settle(cluster).await?;
-            return Ok(Done { version: VERSION, member: name.to_owned(), drained: true });
+            return Ok(DrainResult { version: VERSION, member: name.to_owned(), drained: true });
         }
         if started.elapsed() >= wait {
             return Err(Error::UnderWay { name: name.to_owned(), waited: wait, under_way, leads });
@@ -275,7 +269,7 @@ fn left_without(name: &str, nodes: &[Node]) -> usize {
 ///
 /// Who stood for the same term as the leader, and lost, is not ready for a few seconds after the election: whoever goes on to the next
 /// member at once would have two out of service.
-async fn settle(cluster: &Cluster) -> Result<(), Stranger> {
+async fn settle(cluster: &Cluster) -> Result<(), OperatorKeyRejected> {
     let until = Instant::now() + REST;
     while !status::report(cluster).await?.agree() && Instant::now() < until {
         sleep(EVERY).await;
@@ -288,10 +282,10 @@ async fn settle(cluster: &Cluster) -> Result<(), Stranger> {
 /// # Errors
 ///
 /// If it does not answer.
-pub async fn undo(cluster: &Cluster, name: &str) -> Result<Done, Error> {
+pub async fn undo(cluster: &Cluster, name: &str) -> Result<DrainResult, Error> {
     set(cluster, find(cluster.view(), name)?, false).await?;
     settle(cluster).await?;
-    Ok(Done { version: VERSION, member: name.to_owned(), drained: false })
+    Ok(DrainResult { version: VERSION, member: name.to_owned(), drained: false })
 }
 
 async fn set(cluster: &Cluster, member: &Member, drained: bool) -> Result<Drained, Error> {
@@ -306,8 +300,8 @@ async fn set(cluster: &Cluster, member: &Member, drained: bool) -> Result<Draine
 /// # Errors
 ///
 /// If there is none.
-pub fn find<'a>(view: &'a View, name: &str) -> Result<&'a Member, Unknown> {
-    view.member_by_name(name).map(|(_, member)| member).ok_or_else(|| Unknown {
+pub fn find<'a>(view: &'a View, name: &str) -> Result<&'a Member, UnknownMember> {
+    view.member_by_name(name).map(|(_, member)| member).ok_or_else(|| UnknownMember {
         name: name.to_owned(),
         members: view.members().iter().map(|member| member.name.clone()).collect(),
     })
@@ -315,7 +309,7 @@ pub fn find<'a>(view: &'a View, name: &str) -> Result<&'a Member, Unknown> {
 
 /// Serialised, the JSON form of `fairpostctl member list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct List {
+pub struct MemberList {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
@@ -323,15 +317,13 @@ pub struct List {
     /// The epoch of the newest view in the trust file.
     pub epoch: u32,
     /// The members, in the view's order.
-    pub members: Vec<Listed>,
+    pub members: Vec<MemberRow>,
 }
 
 /// A member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Listed {
-    /// Its name.
+pub struct MemberRow {
     pub name: String,
-    /// Its address.
     pub address: String,
     /// The id of its identity key.
     pub identity: String,
@@ -341,12 +333,12 @@ pub struct Listed {
     pub ready: bool,
 }
 
-impl List {
+impl MemberList {
     /// The members of `view`, as they say they are.
     pub fn new(view: &View, report: &Report) -> Self {
         let members = view.members().iter().map(|member| {
             let node = report.nodes.iter().find(|node| node.name == member.name);
-            Listed {
+            MemberRow {
                 name: member.name.clone(),
                 address: member.address.clone(),
                 identity: member.key_id().to_string(),

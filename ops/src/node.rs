@@ -41,7 +41,7 @@ use fairpost_proto::view::Member;
 use rand::rngs::OsRng;
 use serde::Serialize;
 
-use crate::init::{Error, Files, METRICS_OFFSET};
+use crate::init::{CreatedFiles, Error, METRICS_OFFSET};
 use crate::{operator, share};
 
 /// The name of a node's configuration.
@@ -70,9 +70,9 @@ pub struct Options {
     pub state: Option<PathBuf>,
 }
 
-/// What cluster a new server joins by a change, and as whom.
+/// How a new server joins an existing cluster.
 #[derive(Clone, Debug)]
-pub enum Joins {
+pub enum JoinMode {
     /// The cluster with this trust file, as a new member.
     New(PathBuf),
     /// The cluster of the server with this configuration, as the same member.
@@ -104,11 +104,11 @@ pub fn init(options: &Options, now: Timestamp) -> Result<Member, Error> {
 /// # Errors
 ///
 /// As [`init`]; and if the cluster's files can't be read.
-pub fn init_joining(options: &Options, joins: &Joins, now: Timestamp) -> Result<Member, Error> {
+pub fn init_joining(options: &Options, joins: &JoinMode, now: Timestamp) -> Result<Member, Error> {
     make(options, Some(joins), now)
 }
 
-fn make(options: &Options, joins: Option<&Joins>, now: Timestamp) -> Result<Member, Error> {
+fn make(options: &Options, joins: Option<&JoinMode>, now: Timestamp) -> Result<Member, Error> {
     let Options { folder, name, address, listen, state } = options;
     // As members and clients will read it.
     let _reachable: Target =
@@ -122,12 +122,17 @@ fn make(options: &Options, joins: Option<&Joins>, now: Timestamp) -> Result<Memb
         .checked_add(METRICS_OFFSET)
         .map(|port| SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
     let own = match state {
-        None => Own { data: None, share: None, trust: "cluster.trust".into(), proposal: "cluster.proposal" },
+        None => ServerPaths {
+            data: None,
+            share: None,
+            trust: "cluster.trust".into(),
+            proposal: "cluster.proposal",
+        },
         Some(state) => {
             // The configuration's paths are relative to its folder, and the argument is not.
             let state =
                 std::path::absolute(state).map_err(|source| Error::Io { path: state.to_owned(), source })?;
-            Own {
+            ServerPaths {
                 data: Some(state.join("data")),
                 share: Some(state.join("share.toml")),
                 trust: state.join("cluster.trust"),
@@ -135,16 +140,16 @@ fn make(options: &Options, joins: Option<&Joins>, now: Timestamp) -> Result<Memb
             }
         }
     };
-    let joins = joins.map(Before::read).transpose()?;
-    let mut files = Files::in_empty(folder)?;
-    let new = New { name, address, listen, metrics, names: &[host], own: Some(own), joins };
+    let joins = joins.map(PreviousEpoch::read).transpose()?;
+    let mut files = CreatedFiles::in_empty(folder)?;
+    let new = NewServer { name, address, listen, metrics, names: &[host], own: Some(own), joins };
     let member = write(&mut files, folder, &new, now)?;
     files.keep();
     Ok(member)
 }
 
 /// A node before its files are written.
-pub(crate) struct New<'a> {
+pub(crate) struct NewServer<'a> {
     pub(crate) name: &'a str,
     pub(crate) address: &'a str,
     pub(crate) listen: SocketAddr,
@@ -152,13 +157,13 @@ pub(crate) struct New<'a> {
     /// For the TLS certificate.
     pub(crate) names: &'a [String],
     /// Where its files are, if not where a configuration looks by default: proposal and trust beside its folder.
-    pub(crate) own: Option<Own>,
+    pub(crate) own: Option<ServerPaths>,
     /// What it has of a cluster that it joins.
-    pub(crate) joins: Option<Before>,
+    pub(crate) joins: Option<PreviousEpoch>,
 }
 
-/// What there is of a cluster before a change.
-pub(crate) struct Before {
+/// What a joining server has from the epoch before the change.
+pub(crate) struct PreviousEpoch {
     trust: Trust,
     /// Of a member that stays: its identity key, and its share.
     member: Option<(SigningKey, Share)>,
@@ -166,25 +171,24 @@ pub(crate) struct Before {
 
 /// Where the share is of a member that stays.
 enum Share {
-    /// In this file.
     File(PathBuf),
     /// It comes from a copy.
     Copied(KeyShare),
 }
 
-impl Before {
-    fn read(joins: &Joins) -> Result<Self, Error> {
+impl PreviousEpoch {
+    fn read(joins: &JoinMode) -> Result<Self, Error> {
         match joins {
-            Joins::New(trust) => Ok(Self { trust: fairpost::trust::load(trust)?, member: None }),
-            Joins::Stays(config) => {
-                let newest = crate::lineage::newest(config).unwrap_or_else(|_| config.clone());
+            JoinMode::New(trust) => Ok(Self { trust: fairpost::trust::load(trust)?, member: None }),
+            JoinMode::Stays(config) => {
+                let newest = crate::local_epochs::newest(config).unwrap_or_else(|_| config.clone());
                 let config = Config::load_from_outside(&newest)?;
                 let share = std::path::absolute(&config.share)
                     .map_err(|source| Error::Io { path: config.share.clone(), source })?;
                 let member = Some((operator::read_key(&config.identity)?, Share::File(share)));
                 Ok(Self { trust: fairpost::trust::load(&config.trust)?, member })
             }
-            Joins::Restored { trust, copy, passphrase, key_parts } => {
+            JoinMode::Restored { trust, copy, passphrase, key_parts } => {
                 let trust = fairpost::trust::load(trust)?;
                 let passphrase = passphrase.as_deref().map(read_passphrase).transpose()?;
                 let parts: Result<Vec<_>, _> =
@@ -198,9 +202,9 @@ impl Before {
     }
 
     /// Writes what is new of it into the folder of the server that joins; gives what its configuration says.
-    fn write(&self, files: &mut Files, folder: &Path) -> Result<config::Joins, Error> {
+    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::JoinMode, Error> {
         let text = armor::encode(armor::TRUST, &self.trust.to_bytes());
-        Files::public(&files.file(folder, BEFORE), &text)?;
+        CreatedFiles::public(&files.file(folder, BEFORE), &text)?;
         let share = match &self.member {
             None => None,
             Some((_, Share::File(path))) => Some(path.clone()),
@@ -212,12 +216,12 @@ impl Before {
                 Some(BEFORE_SHARE.into())
             }
         };
-        Ok(config::Joins { change: CHANGE.into(), trust: BEFORE.into(), share })
+        Ok(config::JoinMode { change: CHANGE.into(), trust: BEFORE.into(), share })
     }
 }
 
 /// Where the files are of a node that has a machine to itself.
-pub(crate) struct Own {
+pub(crate) struct ServerPaths {
     data: Option<PathBuf>,
     share: Option<PathBuf>,
     trust: PathBuf,
@@ -226,9 +230,9 @@ pub(crate) struct Own {
 
 /// Writes a node's files into this folder, which is there.
 pub(crate) fn write(
-    files: &mut Files,
+    files: &mut CreatedFiles,
     folder: &Path,
-    new: &New<'_>,
+    new: &NewServer<'_>,
     now: Timestamp,
 ) -> Result<Member, Error> {
     let stays = new.joins.as_ref().and_then(|joins| joins.member.as_ref());
@@ -244,9 +248,9 @@ pub(crate) fn write(
     let card = Signed::sign(NodeCard(member.clone()), key_id(&member.identity), &identity);
     // As others will read it: a name or an address that no card can have fails here.
     node_card::check(card.bytes())?;
-    Files::public(&files.file(folder, CARD), &armor::encode(armor::NODE_CARD, card.bytes()))?;
+    CreatedFiles::public(&files.file(folder, CARD), &armor::encode(armor::NODE_CARD, card.bytes()))?;
     let joins = new.joins.as_ref().map(|joins| joins.write(files, folder)).transpose()?;
-    Files::public(&files.file(folder, CONFIG), &configuration(new, joins)?)?;
+    CreatedFiles::public(&files.file(folder, CONFIG), &configuration(new, joins)?)?;
     Ok(member)
 }
 
@@ -266,10 +270,10 @@ struct Configuration<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<&'a Path>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    joins: Option<config::Joins>,
+    joins: Option<config::JoinMode>,
 }
 
-fn configuration(new: &New<'_>, joins: Option<config::Joins>) -> Result<String, Error> {
+fn configuration(new: &NewServer<'_>, joins: Option<config::JoinMode>) -> Result<String, Error> {
     let own = new.own.as_ref();
     let values = Configuration {
         name: new.name,

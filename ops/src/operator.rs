@@ -23,12 +23,7 @@ pub enum Error {
     File(#[from] keys::Error),
     /// The file holds no key.
     #[error("{path} contains no Ed25519 key in PKCS #8 PEM: {source}")]
-    Key {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: pkcs8::Error,
-    },
+    Key { path: PathBuf, source: pkcs8::Error },
     /// No TLS credentials can be made of it.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
@@ -38,7 +33,6 @@ pub enum Error {
     /// A member's address is none.
     #[error("the address of member {member}: {source}")]
     Address {
-        /// The member.
         member: String,
         /// What is wrong with its address.
         source: TargetError,

@@ -27,20 +27,13 @@ const MAX_BYTES: u64 = 64 * 1024;
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// A file is not what it should be.
     #[error("{path}: expected {expected}: {problem}")]
     File {
-        /// The file.
         path: PathBuf,
         /// What it should be.
         expected: &'static str,
-        /// What is wrong with it.
         problem: String,
     },
     /// A node's card is none.
@@ -55,7 +48,6 @@ pub enum Error {
     /// Two files are about different proposals.
     #[error("{path} contains proposal {found}, but the first file contains {expected}")]
     Other {
-        /// The file.
         path: PathBuf,
         /// The digest of the first.
         expected: Digest,

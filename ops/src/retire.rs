@@ -7,9 +7,9 @@ use fairpost_node::config::Config;
 use fairpost_node::epochs::known::{self, Files};
 use fairpost_proto::ids::Timestamp;
 
-use crate::backup::{self, Restored};
+use crate::backup::{self, RestoreSummary};
 use crate::evidence::Progress;
-use crate::lineage::{self, Stage};
+use crate::local_epochs::{self, LifecycleStage};
 use crate::settings;
 
 /// Why the epoch does not retire.
@@ -21,7 +21,6 @@ pub enum Error {
     /// What a server knows of other epochs.
     #[error(transparent)]
     Epochs(#[from] known::Error),
-    /// The backup.
     #[error(transparent)]
     Backup(#[from] backup::Error),
     /// It is the newest epoch.
@@ -47,7 +46,6 @@ pub enum Error {
 pub struct Plan<'a> {
     /// The member's configuration.
     pub config: &'a Path,
-    /// The epoch.
     pub epoch: u32,
     /// The directory of a backup.
     pub backup: Option<&'a Path>,
@@ -62,9 +60,15 @@ pub struct Plan<'a> {
 /// # Errors
 ///
 /// Why it can't retire. Nothing is changed then.
-pub fn retire(plan: &Plan<'_>, now: Timestamp, progress: Progress<'_>) -> Result<Option<Restored>, Error> {
+pub fn retire(
+    plan: &Plan<'_>,
+    now: Timestamp,
+    progress: Progress<'_>,
+) -> Result<Option<RestoreSummary>, Error> {
     let (mut old, mut next, mut has_later) = (None, None, false);
-    for server in lineage::all(plan.config).into_iter().filter(|server| server.stage != Stage::Joining) {
+    for server in
+        local_epochs::all(plan.config).into_iter().filter(|server| server.stage != LifecycleStage::Joining)
+    {
         let config = Config::load_from_outside(&server.path).map_err(settings::Error::from)?;
         let (trust, files) = (settings::own_trust(&config)?, Files::new(&config.data));
         let epoch = trust.view().epoch();

@@ -24,20 +24,10 @@ const ORDERED: std::time::Duration = std::time::Duration::from_secs(30);
 pub enum Error {
     /// A file can't be read.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// A file is neither a certificate nor a revocation.
     #[error("{path}: expected a certificate or an approved revocation: {problem}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        problem: String,
-    },
+    File { path: PathBuf, problem: String },
     /// The approvals don't go together, or are too few.
     #[error(transparent)]
     Revocation(#[from] revocation::Error),
@@ -46,13 +36,11 @@ pub enum Error {
     Refused {
         /// The server.
         name: String,
-        /// Why.
         problem: String,
     },
     /// No server answers.
     #[error("no server of epoch {epoch} accepted the revocation: {problems}")]
     Silent {
-        /// The epoch.
         epoch: u32,
         /// Why not, one by one.
         problems: String,

@@ -37,12 +37,7 @@ pub enum Error {
     Config(#[from] config::Error),
     /// A file can't be read.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// There is no trust file, but the proposal that it is made from.
     #[error(
         "{path}: {source}; the key ceremony creates this file: start the servers, and run `fairpostctl key ceremony \
@@ -51,19 +46,13 @@ pub enum Error {
     NotMade {
         /// The trust file.
         path: PathBuf,
-        /// What the system says.
         source: std::io::Error,
         /// Where the proposal is.
         folder: PathBuf,
     },
     /// It can't be shown.
     #[error("the configuration {path}: {problem}")]
-    Toml {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        problem: String,
-    },
+    Toml { path: PathBuf, problem: String },
     /// The member has left, and its last epoch is over.
     #[error(
         "the server configured in {path} has retired, and its member is in no later epoch: it no longer needs to \
@@ -81,12 +70,7 @@ pub enum Error {
     Proposal(#[from] proposal::Error),
     /// The trust file is not one, is of several clusters, or not to be believed.
     #[error("{path}: {source}")]
-    Trust {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: trust::Error,
-    },
+    Trust { path: PathBuf, source: trust::Error },
     /// The view knows no such member.
     #[error("the configuration is for member {name:?}, but {trust} lists only {}", members.join(", "))]
     Stranger {
@@ -105,9 +89,7 @@ pub enum Error {
         "{path} is not the identity key of {name}: the trust file has {expected}, but this file has {found}"
     )]
     Identity {
-        /// The file.
         path: PathBuf,
-        /// The member.
         name: String,
         /// The id of the member's key.
         expected: String,
@@ -116,20 +98,10 @@ pub enum Error {
     },
     /// The TLS credentials can't be read.
     #[error("{path}: {source}")]
-    Credentials {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: CredentialsError,
-    },
+    Credentials { path: PathBuf, source: CredentialsError },
     /// The TLS credentials speak for another.
     #[error("{path} is not a valid TLS certificate for this server's identity key: {source}")]
-    Binding {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: binding::Error,
-    },
+    Binding { path: PathBuf, source: binding::Error },
     /// A secret file can't be read, or the share can't be used.
     #[error(transparent)]
     File(#[from] keys::Error),
@@ -178,7 +150,6 @@ pub struct Setting {
 pub struct Settings {
     /// Version of this form: 1.
     pub version: u32,
-    /// The file.
     pub config: PathBuf,
     /// The values by key; those in tables follow the others.
     pub values: Vec<Setting>,

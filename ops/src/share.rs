@@ -56,40 +56,24 @@ pub enum Error {
     Key(#[from] operator::Error),
     /// A file is no copy of a share, or no key part.
     #[error("{path}: {source}")]
-    NoCopy {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: armor::Error,
-    },
+    NoCopy { path: PathBuf, source: armor::Error },
     /// A copy can't be made or opened.
     #[error("{path}: {source}")]
-    Copy {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: share_copy::Error,
-    },
+    Copy { path: PathBuf, source: share_copy::Error },
     /// The node says no.
     #[error("{name}: {problem}")]
-    Refused {
-        /// The node.
-        name: String,
-        /// Why.
-        problem: String,
-    },
+    Refused { name: String, problem: String },
     /// It does not answer.
     #[error("{name} does not answer: {problem}")]
     Silent {
-        /// The node.
         name: String,
         /// What the network says.
         problem: String,
     },
 }
 
-/// A node, and who may tell it to open and close its share.
-pub struct Door {
+/// A server, and the credentials with which to administer it.
+pub struct AdminConnection {
     /// Whose share is meant; none: that of the current epoch.
     epoch: Option<u32>,
     member: Member,
@@ -97,17 +81,17 @@ pub struct Door {
     patience: Duration,
 }
 
-/// A node on this machine, with its files.
-pub struct Here {
+/// A server on this machine, with its share file.
+pub struct LocalShare {
     config: Config,
     trust: Trust,
     /// Whether it waits for its epoch.
     joins: bool,
     /// The node itself.
-    pub door: Door,
+    pub door: AdminConnection,
 }
 
-impl Door {
+impl AdminConnection {
     /// A member of the cluster, told by an operator.
     pub fn new(member: &Member, operator: Operator, patience: Duration) -> Self {
         Self { member: member.clone(), operator, patience, epoch: None }
@@ -158,7 +142,7 @@ impl Door {
     }
 }
 
-impl Here {
+impl LocalShare {
     /// The node of this configuration, told by its own identity key.
     ///
     /// # Errors
@@ -175,7 +159,7 @@ impl Here {
             }
         };
         let (member, _) = settings::identify(&config, &members, &config.trust)?;
-        let door = Door {
+        let door = AdminConnection {
             member: at_home(&config, member),
             operator: Operator::open(&config.identity)?,
             patience,
@@ -193,7 +177,7 @@ impl Here {
     ///
     /// # Errors
     ///
-    /// As [`Door::open`].
+    /// As [`AdminConnection::open`].
     pub async fn open_old(&self, passphrase: &Passphrase) -> Result<(), Error> {
         let options = ChannelOptions { connect_timeout: self.door.patience, ..ChannelOptions::default() };
         let channel = self.door.operator.channel(&self.door.member, options)?;

@@ -27,7 +27,6 @@ pub enum Error {
     Passphrase {
         /// The passphrase's file.
         path: PathBuf,
-        /// Why not.
         problem: keys::Error,
     },
 }

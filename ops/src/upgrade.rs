@@ -14,7 +14,7 @@ use fairpost_proto::upgrade::{self, ApprovedUpgrade, Upgrade};
 use fairpost_proto::view::View;
 use serde::Serialize;
 
-use crate::cluster::{Cluster, Said, Stranger};
+use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
 use crate::table;
 
 /// The version of the JSON form.
@@ -45,16 +45,12 @@ pub enum Error {
     },
     /// Somebody is named who is no member.
     #[error("there is no member {name:?}")]
-    NoMember {
-        /// The name.
-        name: String,
-    },
+    NoMember { name: String },
     /// A file has no approval.
     #[error("{file}: {source}")]
     File {
         /// Which file.
         file: String,
-        /// What is wrong with it.
         source: upgrade::Error,
     },
     /// Too few have agreed, or others than those who are asked.
@@ -68,7 +64,7 @@ pub enum Error {
     Refused(String),
     /// The operator's key is none of the cluster's.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
 }
 
 /// Serialised, the JSON form of `fairpostctl upgrade status`.
@@ -89,7 +85,6 @@ pub struct Report {
 /// A server, by what it says of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Member {
-    /// Its name.
     pub name: String,
     /// Its program's version.
     pub version: Option<String>,
@@ -112,7 +107,7 @@ impl Report {
     /// # Errors
     ///
     /// If they refuse the operator's key.
-    pub async fn ask(cluster: &Cluster) -> Result<Self, Stranger> {
+    pub async fn ask(cluster: &Cluster) -> Result<Self, OperatorKeyRejected> {
         let said = cluster
             .each(async |mut client| {
                 let status = client.get_node_status(GetNodeStatusRequest {}).await?.into_inner();
@@ -122,7 +117,7 @@ impl Report {
         Ok(Self::new(cluster.view(), said))
     }
 
-    fn new(view: &View, said: Vec<Said<(String, u16, u16)>>) -> Self {
+    fn new(view: &View, said: Vec<MemberResponse<(String, u16, u16)>>) -> Self {
         let members = said.into_iter().map(|(name, answer)| match answer {
             Ok((version, known, level)) => {
                 Member { name, version: Some(version), known: Some(known), level: Some(level), error: None }

@@ -27,7 +27,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n3, severity: warning}
             exp_annotations:
-              description: "Prometheus has not got the metrics of n3 for two minutes: its process, its machine or the way there is down."
+              description: "Prometheus has not been able to scrape n3 for two minutes: the process, the machine or the network path is down."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostmemberdown"
               summary: "n3 of fairpost is down"
       - eval_time: 19m
@@ -35,9 +35,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "fairpost has -1 members that sign more than a verdict takes. At 0 the next failure stops it, below 0 it gives no verdicts."
+              description: "fairpost has -1 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
-              summary: "fairpost stands no further failure"
+              summary: "fairpost can't tolerate another failure"
   # One member alone says that operators know: it may be compromised.
   - interval: 15s
     input_series:
@@ -51,6 +51,6 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n4, severity: warning}
             exp_annotations:
-              description: "n4 runs, and would answer no request: it knows no leader, its share does not work, its clock is wrong, its disk takes no writes, or it is drained."
+              description: "n4 is running but can't serve requests: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnotready"
               summary: "n4 of fairpost is not ready"

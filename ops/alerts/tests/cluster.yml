@@ -14,7 +14,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "Prometheus has not got the metrics of n1 for two minutes: its process, its machine or the way there is down."
+              description: "Prometheus has not been able to scrape n1 for two minutes: the process, the machine or the network path is down."
               runbook_url: "https://wiki.example.org/fairpost/incidents#fairpostmemberdown"
               summary: "n1 of fairpost is down"
   # A member is away for longer than a restart takes.
@@ -30,7 +30,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n2, severity: warning}
             exp_annotations:
-              description: "Prometheus has not got the metrics of n2 for two minutes: its process, its machine or the way there is down."
+              description: "Prometheus has not been able to scrape n2 for two minutes: the process, the machine or the network path is down."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostmemberdown"
               summary: "n2 of fairpost is down"
   # A member restarts within two minutes; another job is down.
@@ -58,7 +58,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n2, severity: warning}
             exp_annotations:
-              description: "n2 runs, and would answer no request: it knows no leader, its share does not work, its clock is wrong, its disk takes no writes, or it is drained."
+              description: "n2 is running but can't serve requests: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnotready"
               summary: "n2 of fairpost is not ready"
   # A member restarts.
@@ -93,9 +93,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "fairpost has 0 members that sign more than a verdict takes. At 0 the next failure stops it, below 0 it gives no verdicts."
+              description: "fairpost has 0 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
-              summary: "fairpost stands no further failure"
+              summary: "fairpost can't tolerate another failure"
   # Two of four answer at all: there are no verdicts.
   - interval: 15s
     input_series:
@@ -111,9 +111,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "fairpost has -1 members that sign more than a verdict takes. At 0 the next failure stops it, below 0 it gives no verdicts."
+              description: "fairpost has -1 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
-              summary: "fairpost stands no further failure"
+              summary: "fairpost can't tolerate another failure"
   # All four are ready.
   - interval: 15s
     input_series:
@@ -168,9 +168,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "fairpost has -3 members that sign more than a verdict takes. At 0 the next failure stops it, below 0 it gives no verdicts."
+              description: "fairpost has -3 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
-              summary: "fairpost stands no further failure"
+              summary: "fairpost can't tolerate another failure"
   # All four are back, and wait: they don't sign, and don't say yet what a quorum is.
   - interval: 15s
     input_series:
@@ -196,9 +196,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "fairpost has -3 members that sign more than a verdict takes. At 0 the next failure stops it, below 0 it gives no verdicts."
+              description: "fairpost has -3 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
-              summary: "fairpost stands no further failure"
+              summary: "fairpost can't tolerate another failure"
   # There is no cluster yet.
   - interval: 15s
     input_series:
@@ -227,9 +227,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "n1 has started 5 times within half an hour: something ends it, and it comes back."
+              description: "n1 has started 5 times within half an hour. Check its log for the cause."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostrestarts"
-              summary: "n1 of fairpost starts again and again"
+              summary: "n1 of fairpost is in a restart loop"
   # An upgrade, and a new configuration.
   - interval: 15s
     input_series:

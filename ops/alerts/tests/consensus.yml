@@ -13,9 +13,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: critical}
             exp_annotations:
-              description: "n1 has known no leader for half a minute. If all members say so, nothing is decided."
+              description: "n1 has had no Raft leader for 30 seconds. If all members report this, the cluster makes no progress."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnoleader"
-              summary: "n1 of fairpost knows no leader"
+              summary: "n1 of fairpost has no leader"
   # An election.
   - interval: 15s
     input_series:
@@ -34,9 +34,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: warning}
             exp_annotations:
-              description: "8 changes of leader within 15 minutes. Each one delays all requests by about a second."
+              description: "8 leader changes within 15 minutes. Each one delays all requests by about a second."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostleaderchanges"
-              summary: "fairpost changes its leader again and again"
+              summary: "fairpost has frequent leader changes"
   # Two changes within an hour.
   - interval: 15s
     input_series:
@@ -56,7 +56,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, member: n2, severity: warning}
             exp_annotations:
-              description: "The clocks of n2 and n1 differ by 40% of what the view allows. At 100 % one of them does not vote any more."
+              description: "The clocks of n2 and n1 differ by 40% of the allowed skew. At 100 % one of them stops voting."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostclockskew"
               summary: "Clocks of fairpost differ"
   # Behind counts as ahead.
@@ -70,7 +70,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, member: n2, severity: warning}
             exp_annotations:
-              description: "The clocks of n2 and n1 differ by 40% of what the view allows. At 100 % one of them does not vote any more."
+              description: "The clocks of n2 and n1 differ by 40% of the allowed skew. At 100 % one of them stops voting."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostclockskew"
               summary: "Clocks of fairpost differ"
   # Half a second is no trouble.

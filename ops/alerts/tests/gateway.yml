@@ -14,7 +14,7 @@ tests:
           - exp_labels: {job: mail-gateway, severity: critical}
             exp_annotations:
               summary: "No gateway of mail-gateway answers"
-              description: "Customers' mails wait in Postfix, and recipients can't open theirs. Prometheus has got no metrics for two minutes."
+              description: "Customers' mails are queued in Postfix, and recipients can't open theirs. Prometheus has scraped no gateway for two minutes."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaydown"
   - interval: 15s
     input_series:
@@ -35,7 +35,7 @@ tests:
           - exp_labels: {job: mail-gateway, instance: g1, severity: warning}
             exp_annotations:
               summary: "g1 of mail-gateway is down"
-              description: "Prometheus has not got the metrics of g1 for ten minutes. Other gateways that share its database do its work."
+              description: "Prometheus has not been able to scrape g1 for ten minutes. Other gateways that share its database take over its work."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaymissing"
   - interval: 15s
     input_series:
@@ -54,7 +54,7 @@ tests:
           - exp_labels: {job: mail-gateway, instance: g1, severity: critical}
             exp_annotations:
               summary: "The database of g1 of mail-gateway does not answer"
-              description: "g1 takes no mails and opens none until its database answers."
+              description: "g1 can't accept or open mails until its database is available again."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayunhealthy"
   - interval: 15s
     input_series:
@@ -72,8 +72,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, severity: critical}
             exp_annotations:
-              summary: "Nobody does the work of mail-gateway"
-              description: "3 tasks should have been done more than five minutes ago: sealed mails and receipts are not sent."
+              summary: "The task queue of mail-gateway is not being processed"
+              description: "3 tasks are more than five minutes overdue: sealed mails and notifications are not being sent."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaytasksoverdue"
   - interval: 15s
     input_series:
@@ -92,8 +92,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, task: deliver, severity: warning}
             exp_annotations:
-              summary: "Tasks of mail-gateway fail: deliver"
-              description: "90% of all tries to deliver have failed within half an hour. They are tried again."
+              summary: "Tasks of mail-gateway are failing: deliver"
+              description: "90% of all deliver attempts failed within half an hour. They are retried."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaytasksfail"
   - interval: 15s
     input_series:
@@ -114,8 +114,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, severity: warning}
             exp_annotations:
-              summary: "Mails wait for mail-gateway"
-              description: "The gateway has told Postfix for half an hour to come again later: customers' mails are not sealed."
+              summary: "mail-gateway is deferring mail"
+              description: "The gateway has answered Postfix with temporary failures for half an hour: customers' mails are not being sealed."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaydeferred"
   - interval: 15s
     input_series:
@@ -134,7 +134,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, severity: warning}
             exp_annotations:
-              summary: "Somebody tries codes at mail-gateway"
+              summary: "Possible guessing of one-time codes at mail-gateway"
               description: "240 wrong codes within an hour."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaycodeswrong"
   - interval: 15s
@@ -157,7 +157,7 @@ tests:
           - exp_labels: {job: mail-gateway, severity: warning}
             exp_annotations:
               summary: "Clusters answer mail-gateway slowly"
-              description: "One of ten answers takes 4.7s or longer: recipients wait for their mails."
+              description: "The 90th percentile of cluster response time is 4.7s: recipients have to wait for their mails."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayclusterslow"
   - interval: 15s
     input_series:
@@ -177,8 +177,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, authority: customers, severity: warning}
             exp_annotations:
-              summary: "An authority of mail-gateway ends soon"
-              description: "The certificate of the authority for customers ends in 99d 23h 15m 0s. Then nobody whom it certified can take part."
+              summary: "A CA certificate of mail-gateway expires soon"
+              description: "The CA certificate for customers expires in 99d 23h 15m 0s. After that, the user certificates that it issued are rejected."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayauthorityexpiry"
   - interval: 15s
     input_series:
@@ -196,7 +196,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, instance: g1, severity: critical}
             exp_annotations:
-              summary: "Postfix refuses g1 of mail-gateway"
+              summary: "Postfix rejects mail from g1 of mail-gateway"
               description: "Postfix has answered with a 5xx that is about the gateway, not about a mail. Invitations and notifications are retried; codes are not sent."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayrelayrefuses"
   - interval: 15s
@@ -215,8 +215,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, instance: g1, severity: warning}
             exp_annotations:
-              summary: "g1 of mail-gateway can't seal certificates"
-              description: "Senders wait for their certificates until the HSM and the time-stamp authority answer. Nothing is lost."
+              summary: "g1 of mail-gateway can't sign delivery certificates"
+              description: "Delivery certificates are delayed until the HSM and the time-stamp authority answer. Nothing is lost."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaysealfails"
   - interval: 15s
     input_series:
@@ -234,8 +234,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, severity: warning}
             exp_annotations:
-              summary: "The seal's certificate of mail-gateway expires soon"
-              description: "It expires within 30 days. Then no delivery certificate is written."
+              summary: "The electronic seal certificate of mail-gateway expires soon"
+              description: "It expires within 30 days. After that, no delivery certificates are issued."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaysealexpiry"
   - interval: 15s
     input_series:

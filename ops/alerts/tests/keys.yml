@@ -14,9 +14,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n2, severity: warning}
             exp_annotations:
-              description: "The share of n2 has not worked for two minutes: it is closed or bad, or the node waits for other members."
+              description: "The key share of n2 has been unusable for two minutes: it is locked or invalid, or the server is waiting for other members."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostshareclosed"
-              summary: "n2 of fairpost signs nothing"
+              summary: "n2 of fairpost is not signing"
   # After a start it waits for the others.
   - interval: 15s
     input_series:
@@ -36,9 +36,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, state: used_up, severity: critical}
             exp_annotations:
-              description: "n1 was rolled back, or has lost its witness store. It signs nothing any more, and no restart helps."
+              description: "n1 was rolled back, or has lost its witness store. Its key share is permanently disabled; a restart does not help."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostshareusedup"
-              summary: "n1 of fairpost has forgotten what it signed"
+              summary: "n1 of fairpost has lost the record of what it signed"
   # A node waits after a start.
   - interval: 15s
     input_series:
@@ -59,9 +59,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, member: n3, severity: critical}
             exp_annotations:
-              description: "Two signatures of n3 contradict each other: its identity key is in other hands, or its program is not Fairpost's."
+              description: "Two signatures of n3 contradict each other: its identity key is compromised, or it runs modified software."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostequivocation"
-              summary: "n3 of fairpost has signed what contradicts itself"
+              summary: "n3 of fairpost has signed conflicting statements"
   # Two ballots contradict each other, which is no proof for others.
   - interval: 15s
     input_series:
@@ -73,9 +73,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, member: n3, severity: critical}
             exp_annotations:
-              description: "Two signatures of n3 contradict each other: its identity key is in other hands, or its program is not Fairpost's."
+              description: "Two signatures of n3 contradict each other: its identity key is compromised, or it runs modified software."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostequivocation"
-              summary: "n3 of fairpost has signed what contradicts itself"
+              summary: "n3 of fairpost has signed conflicting statements"
   # Nothing contradicts anything.
   - interval: 15s
     input_series:
@@ -96,9 +96,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, member: n3, severity: warning}
             exp_annotations:
-              description: "At least one member blames n3 for something that no honest member does, and asks it last for shares."
+              description: "At least one member accuses n3 of violating the protocol, and asks it for signature shares only as a last resort."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostmemberblamed"
-              summary: "n3 of fairpost is blamed"
+              summary: "n3 of fairpost is accused of Byzantine behaviour"
   # Blame was cleared at once.
   - interval: 15s
     input_series:
@@ -118,9 +118,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, member: n3, severity: warning}
             exp_annotations:
-              description: "2 shares of n3 within 15 minutes have not verified."
+              description: "2 signature shares from n3 failed verification within 15 minutes."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostbadshares"
-              summary: "n3 of fairpost gives bad shares"
+              summary: "n3 of fairpost sends invalid signature shares"
   # One did an hour ago.
   - interval: 15s
     input_series:
@@ -139,7 +139,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: critical}
             exp_annotations:
-              description: "n1 got votes on another evidence log than its own. A member shows different things to different members."
+              description: "n1 received votes for an evidence log that differs from its own. A member is sending conflicting data to different peers."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostforks"
               summary: "The evidence logs of fairpost differ"
   # One was on another log long ago.
@@ -164,9 +164,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "Nothing was decided for a while, although enough servers were there. It was era 2 that began."
+              description: "The cluster made no progress although a quorum was available. It has reset its Raft log and started era 2."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnewera"
-              summary: "fairpost stood still, and has begun its log anew"
+              summary: "fairpost stalled, and has reset its Raft log"
       - eval_time: 200m
         alertname: FairpostNewEra
         exp_alerts: []
@@ -180,7 +180,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: critical}
             exp_annotations:
-              description: "n1 was sent a snapshot that contradicts its ledger, and has refused it."
+              description: "n1 rejected a snapshot that contradicts its ledger."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostsnapshotfork"
               summary: "A snapshot of fairpost contradicts what a quorum has signed"
   # None ever did.
@@ -201,9 +201,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, kind: tls, severity: warning}
             exp_annotations:
-              description: "The certificate of kind tls that n1 has ends in 9d 23h 50m 0s."
+              description: "A certificate of kind tls on n1 expires in 9d 23h 50m 0s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostcertificateexpiry"
-              summary: "A certificate of fairpost ends soon"
+              summary: "A certificate of fairpost expires soon"
   # It ends in a year.
   - interval: 15s
     input_series:
@@ -223,9 +223,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, kind: anchor, severity: warning}
             exp_annotations:
-              description: "The certificate of kind anchor that n1 has ends in 199d 23h 50m 0s."
+              description: "A certificate of kind anchor on n1 expires in 199d 23h 50m 0s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostcertificateexpiry"
-              summary: "A certificate of fairpost ends soon"
+              summary: "A certificate of fairpost expires soon"
   # A change that two servers have signed, and nobody else.
   - interval: 15s
     input_series:
@@ -240,9 +240,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "Some servers have signed that their epoch ends, and too few others have. What is sealed after that is not decided."
+              description: "Some servers have signed the end of their epoch, but fewer than a quorum. Mails sealed after that time get no verdict until the reconfiguration completes."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochhalfended"
-              summary: "A change of fairpost hangs"
+              summary: "A reconfiguration of fairpost is stuck"
   # Two members hold an epoch for forty minutes, and then three, while the fourth still fetches it.
   - interval: 1m
     input_series:
@@ -257,9 +257,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "Less than a quorum of the current members holds it. Keep the machines of former members running."
+              description: "Fewer than a quorum of the current members have a copy of the epoch. Keep the machines of former members running."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairposthistoryatrisk"
-              summary: "Too few members of fairpost hold a past epoch"
+              summary: "Too few members of fairpost store a past epoch"
       - eval_time: 90m
         alertname: FairpostHistoryAtRisk
         exp_alerts: []
@@ -277,9 +277,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The last deadline of the epoch before is over, and this member still does not hold its history."
+              description: "The last deadline of the previous epoch has passed, and this member still has no copy of its history."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochnotretired"
-              summary: "n1 of fairpost lacks the epoch before"
+              summary: "n1 of fairpost is missing the previous epoch's history"
   # An epoch other than the current one fails again and again.
   - interval: 15s
     input_series:
@@ -291,9 +291,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The current epoch is served. The previous or the next one fails again and again."
+              description: "The current epoch is being served, but the server for the previous or the next one fails repeatedly."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnextserverfails"
-              summary: "An epoch other than the current one fails at n1 of fairpost"
+              summary: "n1 of fairpost can't run the previous or next epoch"
   # It was started again once.
   - interval: 15s
     input_series:
@@ -316,6 +316,6 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "Its epoch is over. Each share of that epoch that is left is a part of the cluster's key."
+              description: "The share's epoch has ended. Every remaining share of that epoch is still a part of the cluster's key."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostsharenoterased"
-              summary: "n1 of fairpost has not erased its share"
+              summary: "n1 of fairpost has not erased an old key share"

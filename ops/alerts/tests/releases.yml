@@ -16,7 +16,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: warning}
             exp_annotations:
-              description: "One of 100 verdicts of a member takes 4.955s or longer."
+              description: "The 99th percentile of verdict latency on one member is 4.955s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostslowrelease"
               summary: "Verdicts of fairpost are slow"
   # They are fast; only a stage of retries is slow.
@@ -76,7 +76,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "n1 has known for 5m 0s of an exchange that was ordered, and lacks votes."
+              description: "An exchange in the log of n1 has been waiting for a quorum of votes for 5m 0s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostexchangesstuck"
               summary: "Exchanges of fairpost stay undecided"
   # There is always one under way, and none for long.
@@ -97,7 +97,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, reason: malformed, severity: warning}
             exp_annotations:
-              description: "10 requests a second are rejected as malformed."
+              description: "10 requests per second are rejected with reason malformed."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostrejectedspike"
               summary: "n1 of fairpost rejects many requests"
   # Many ask too early, and one in ten seconds is malformed.
@@ -123,6 +123,6 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "n1 has lacked the token or the certificate of an exchange for 15m 0s. If the other servers were lost now, its sender would get no proof."
+              description: "n1 has lacked the threshold signature or quorum certificate of an exchange for 15m 0s. If the other servers were lost now, its sender would get no proof."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostproofsmissing"
-              summary: "n1 of fairpost can't prove all verdicts alone"
+              summary: "n1 of fairpost is missing the proof of a verdict"

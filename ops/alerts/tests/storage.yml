@@ -20,7 +20,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "One of 100 synced writes takes 495.5ms or longer. Every verdict waits for such writes on several members."
+              description: "The 99th percentile of fsync latency is 495.5ms. Every verdict waits for an fsync on several members."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostslowfsync"
               summary: "The disk of n1 of fairpost is slow"
   # The witness store syncs slowly.
@@ -40,7 +40,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "One of 100 synced writes takes 495.5ms or longer. Every verdict waits for such writes on several members."
+              description: "The 99th percentile of fsync latency is 495.5ms. Every verdict waits for an fsync on several members."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostslowfsync"
               summary: "The disk of n1 of fairpost is slow"
   # Both are fast.
@@ -69,9 +69,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The file system of the data folder is full within a day if it goes on like this, or has less than a third left: a snapshot may not fit."
+              description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
-              summary: "The disk of n1 of fairpost fills"
+              summary: "The disk of n1 of fairpost is filling up"
   # Half is left, for a few hours.
   - interval: 15s
     input_series:
@@ -83,9 +83,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The file system of the data folder is full within a day if it goes on like this, or has less than a third left: a snapshot may not fit."
+              description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
-              summary: "The disk of n1 of fairpost fills"
+              summary: "The disk of n1 of fairpost is filling up"
   # Half is left, and nearly nothing comes.
   - interval: 15s
     input_series:
@@ -106,9 +106,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The file system of the data folder is full within a day if it goes on like this, or has less than a third left: a snapshot may not fit."
+              description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
-              summary: "The disk of n1 of fairpost fills"
+              summary: "The disk of n1 of fairpost is filling up"
   # A disk fills within a day; another one stays as it is.
   - interval: 1m
     input_series:
@@ -125,9 +125,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: critical}
             exp_annotations:
-              description: "The disk of n1 fills. Servers fill alike: see to all of them."
+              description: "The disk of n1 is filling up. All servers grow at the same rate, so check all of them."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfullsoon"
-              summary: "n1 of fairpost will take no new exchanges within a day"
+              summary: "n1 of fairpost will start rejecting new exchanges within a day"
   # A disk is full.
   - interval: 1m
     input_series:
@@ -142,6 +142,6 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: critical}
             exp_annotations:
-              description: "n1 goes on giving verdicts and proofs. Make room on its disk: it goes on by itself."
+              description: "n1 still serves verdicts and proofs. Free up disk space; it then recovers automatically."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfull"
-              summary: "n1 of fairpost takes no new exchanges: its disk is full"
+              summary: "n1 of fairpost rejects new exchanges: its disk is full"

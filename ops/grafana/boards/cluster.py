@@ -1,4 +1,4 @@
-"""How the cluster is, at a glance."""
+"""Overview of the cluster's health."""
 
 from .frame import ALL, NONE, panel, quantile, rate, series, stat
 
@@ -6,26 +6,26 @@ TITLE = "Fairpost / Cluster"
 
 
 def members(selected):
-    """How many members say 1. A compromised one can serve any number, and any number of series, and counts once."""
+    """Counts the members that report 1. A compromised one can serve any value and any number of series, but counts once."""
     return f"sum(max by (instance) ({selected} == bool 1))"
 
 
 PANELS = [
     stat(
         "Members scraped",
-        "Members whose metrics Prometheus gets just now.",
+        "Members that Prometheus currently scrapes successfully.",
         "none",
         [(members(f"up{{{ALL}}}"), "up")],
     ),
     stat(
         "Ready",
-        "Members that would answer a request: they know a leader, their share works, their disk takes writes.",
+        "Members that can serve requests: they have a leader, a usable key share and a writable disk.",
         "none",
         [(members(series("fairpost_ready")), "ready")],
     ),
     stat(
         "Quorum margin",
-        "How many more members may fail before there are no verdicts. Act when it is 0, not when it is below.",
+        "How many more members can fail before quorum is lost. Act at 0; below 0 the cluster has stopped.",
         "none",
         [
             (
@@ -38,19 +38,19 @@ PANELS = [
     ),
     stat(
         "Undecided",
-        "Exchanges that were ordered and lack votes, by the member that lacks most.",
+        "Logged exchanges that lack a quorum of votes, on the member with the most.",
         "none",
         [(f"max({series('fairpost_exchanges_undecided')})", "undecided")],
     ),
     stat(
         "Oldest undecided",
-        "For how long the oldest exchange that lacks votes has been known.",
+        "Age of the oldest exchange that lacks a quorum of votes.",
         "s",
         [(f"max({series('fairpost_oldest_undecided_seconds')})", "oldest")],
         steps=[("green", None), ("orange", 10), ("red", 60)],
     ),
     stat(
-        "Convicted members",
+        "Proven Byzantine members",
         "Members whose own signatures prove misconduct. Anything but 0 is an incident.",
         "none",
         [(f"sum(max by (job, member) ({series('fairpost_convicted')}))", "convicted")],
@@ -58,7 +58,7 @@ PANELS = [
     ),
     panel(
         "Ready, by member",
-        "1 while the member would answer a request. `fairpostctl status` says why it would not.",
+        "1 while the member can serve requests. `fairpostctl status` shows why it can't.",
         "bool_on_off",
         [(series("fairpost_ready"), "{{instance}}")],
         min=0,
@@ -66,14 +66,14 @@ PANELS = [
     ),
     panel(
         "Verdicts",
-        "Verdicts that members have answered with, by kind. One exchange may be answered several times.",
+        "Verdicts returned to clients, by kind. One exchange may be returned several times.",
         "reqps",
         [(f"sum by (verdict) ({rate('fairpost_verdicts_total')})", "{{verdict}}")],
         stacked=True,
     ),
     panel(
-        "Time to a verdict",
-        "From the admitted request to its answer with a token, where there was no verdict yet; over all members.",
+        "Verdict latency",
+        "From admission of a request to the signed response, for exchanges without a verdict yet; over all members.",
         "s",
         [
             (quantile(q, "fairpost_release_seconds", labels='stage="whole"'), legend)
@@ -82,13 +82,13 @@ PANELS = [
     ),
     panel(
         "Versions",
-        "Members by the version that they run. Two versions at once are a step of an upgrade, and not a state.",
+        "Members by version. There should be two versions only during a rolling upgrade.",
         "none",
         [(f"count by (version) ({series('fairpost_build_info')})", "{{version}}")],
         min=0,
     ),
     panel(
-        "Processor",
+        "CPU",
         "Cores that each member uses.",
         "none",
         [(rate("fairpost_process_cpu_seconds_total"), "{{instance}}")],
@@ -96,26 +96,26 @@ PANELS = [
     ),
     panel(
         "Memory",
-        "Memory of each member's process that is in use.",
+        "Resident memory of each member's process.",
         "bytes",
         [(series("fairpost_process_resident_memory_bytes"), "{{instance}}")],
         min=0,
     ),
     panel(
         "Uptime",
-        "Since when each process runs: short and short again is a crash loop.",
+        "Time since each process started. Repeated short uptimes indicate a crash loop.",
         "s",
         [(f"time() - {series('fairpost_start_time_seconds')}", "{{instance}}")],
     ),
     panel(
         "Clock offset",
-        "How far each member's clock is ahead of the one that says so. Beyond the view's skew it votes for nothing.",
+        "How far each member's clock is ahead of the reporting member's. Beyond the allowed skew it stops voting.",
         "s",
         [(series("fairpost_clock_offset_seconds"), "{{member}}, says {{instance}}")],
     ),
     panel(
         "Round trip to members",
-        "Until a heartbeat is answered, from the leader; 99 of 100 are faster.",
+        "Heartbeat round-trip time from the leader, 99th percentile.",
         "s",
         [(quantile(0.99, "fairpost_peer_rtt_seconds", "member"), "{{member}}")],
     ),

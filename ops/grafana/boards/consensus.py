@@ -14,7 +14,7 @@ PANELS = [
         max=1,
     ),
     panel(
-        "Knows a leader",
+        "Has a leader",
         "1 while the member knows who leads.",
         "bool_on_off",
         [(series("fairpost_has_leader"), "{{instance}}")],
@@ -23,7 +23,7 @@ PANELS = [
     ),
     panel(
         "Leader changes",
-        "How often each member has come to follow another leader, or the same one in a later term.",
+        "How often each member has seen a new leader, or the same one in a later term.",
         "none",
         [(increase("fairpost_leader_changes_total"), "{{instance}}")],
         min=0,
@@ -40,8 +40,8 @@ PANELS = [
         min=0,
     ),
     panel(
-        "Behind",
-        "Entries that each member has not applied yet, of the longest log.",
+        "Replication lag",
+        "Entries that each member has not applied yet, compared with the longest log.",
         "none",
         [
             (
@@ -60,7 +60,7 @@ PANELS = [
         ],
     ),
     panel(
-        "Time of an entry",
+        "Commit latency",
         "From the proposal until it is applied on the leader.",
         "s",
         [
@@ -69,8 +69,8 @@ PANELS = [
         ],
     ),
     panel(
-        "Commands in an entry",
-        "How many calls' commands go into one entry: more under load.",
+        "Commands per entry",
+        "How many commands are batched into one log entry. It grows under load.",
         "none",
         [
             (
@@ -82,13 +82,13 @@ PANELS = [
     ),
     panel(
         "Round trip to members",
-        "Until a heartbeat is answered, from the leader.",
+        "Heartbeat round-trip time from the leader.",
         "s",
         percentiles("fairpost_peer_rtt_seconds", "member"),
     ),
     panel(
         "Clock offset",
-        "How far each member's clock is ahead of the one that says so, and how far the view allows.",
+        "How far each member's clock is ahead of the reporting member's, and the allowed skew.",
         "s",
         [
             (series("fairpost_clock_offset_seconds"), "{{member}}, says {{instance}}"),
@@ -96,15 +96,15 @@ PANELS = [
         ],
     ),
     panel(
-        "Leaders that were given up",
-        "Leaders that a member ceased to follow, because more than f members suspected them.",
+        "Leaders deposed",
+        "Leaders that a member stopped following, because more than f members suspected them.",
         "none",
         [(increase("fairpost_leaders_replaced_total"), "{{instance}}")],
         min=0,
     ),
     panel(
         "Snapshots refused",
-        "Snapshots of other members that did not hold.",
+        "Snapshots from other members that failed verification.",
         "none",
         [(increase("fairpost_snapshots_refused_total"), "{{instance}}")],
         min=0,

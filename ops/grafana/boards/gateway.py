@@ -1,4 +1,4 @@
-"""The mail gateway: mails on their way, what is left to do, recipients, clusters."""
+"""The mail gateway: pending mails, the task queue, recipients and clusters."""
 
 from .frame import ALL, NONE, increase, panel, quantile, rate, series, stat
 
@@ -14,7 +14,7 @@ def counted(name: str, by: str = "") -> str:
 
 
 PANELS = [
-    stat("Gateways", "Gateways whose metrics Prometheus gets just now.", "none", [(f"sum(up{{{ALL}}})", "up")]),
+    stat("Gateways", "Gateways that Prometheus currently scrapes successfully.", "none", [(f"sum(up{{{ALL}}})", "up")]),
     stat(
         "Healthy",
         "Gateways whose database answers.",
@@ -22,48 +22,48 @@ PANELS = [
         [(f"sum({series('fairpost_gateway_healthy')})", "healthy")],
     ),
     stat(
-        "Tasks left",
-        "What is to be done now or later: sealed mails, receipts, questions to clusters, calls of programs.",
+        "Queued tasks",
+        "Tasks that are due or scheduled: sealed mails, notifications, cluster queries and webhooks.",
         "none",
         [(counted("fairpost_gateway_tasks"), "tasks")],
     ),
     stat(
         "Overdue",
-        "Tasks that should have been done five minutes ago. Anything but 0 means that no gateway works.",
+        "Tasks that are more than five minutes overdue. Any value above 0 means that no gateway is processing them.",
         "none",
         [(counted("fairpost_gateway_tasks_overdue"), "overdue")],
         steps=NONE,
     ),
     stat(
-        "On their way",
+        "Pending mails",
         "Mails that nobody has accepted or declined yet.",
         "none",
         [(f"max({series('fairpost_gateway_mails', SENT)})", "sent")],
     ),
     stat(
-        "Authorities end in",
-        "Until the first of the provider's own authorities ends.",
+        "Next CA expiry",
+        "Time until the first of the provider's own CA certificates expires.",
         "s",
         [(f"min({series('fairpost_gateway_authority_not_after_timestamp_seconds')}) - time()", "left")],
         steps=[("red", None), ("orange", 30 * 86400), ("green", 180 * 86400)],
     ),
     panel(
         "Mails",
-        "All mails in the database, by where they stand.",
+        "All mails in the database, by state.",
         "none",
         [(counted("fairpost_gateway_mails", "stage"), "{{stage}}")],
         min=0,
     ),
     panel(
-        "Answers to Postfix",
-        "How the gateway answered, by SMTP's codes: 250 taken, 4 later, 5 refused.",
+        "Replies to Postfix",
+        "The gateway's replies, by SMTP code: 250 accepted, 4xx deferred, 5xx rejected.",
         "reqps",
         [(f"sum by (code) ({rate('fairpost_gateway_submissions_total')})", "{{code}}")],
         stacked=True,
     ),
     panel(
-        "Handed to Postfix",
-        "Sealed mails and receipts that Postfix has taken, or not.",
+        "Submitted to Postfix",
+        "Sealed mails and notifications that Postfix accepted or rejected.",
         "reqps",
         [(f"sum by (result) ({rate('fairpost_gateway_relayed_total')})", "{{result}}")],
     ),
@@ -74,45 +74,45 @@ PANELS = [
         [(f"sum by (event) ({rate('fairpost_gateway_pickups_total')})", "{{event}}")],
     ),
     panel(
-        "Codes",
-        "Codes that were mailed to recipients, and wrong ones that somebody typed.",
+        "One-time codes",
+        "Codes mailed to recipients, and wrong codes entered.",
         "none",
         [(f"sum by (event) ({increase('fairpost_gateway_codes_total')})", "{{event}}")],
         min=0,
     ),
     panel(
-        "Tasks that failed",
-        "Tries that failed, by what was to be done. They are tried again.",
+        "Failed tasks",
+        "Failed attempts, by task type. They are retried.",
         "reqps",
         [(f"sum by (task) ({rate('fairpost_gateway_task_failures_total')})", "{{task}}")],
     ),
     panel(
-        "Time of clusters",
-        "Until a cluster answers: recipients wait for that when they accept.",
+        "Cluster latency",
+        "Response time of the clusters. Recipients wait for it when they accept a mail.",
         "s",
         [(quantile(q, "fairpost_gateway_cluster_seconds"), name) for q, name in [(0.5, "half"), (0.9, "90 %")]],
     ),
     panel(
-        "Time of tasks",
-        "How long tries take, by what is to be done; 90 of 100 are faster.",
+        "Task duration",
+        "Duration of an attempt, by task type, 90th percentile.",
         "s",
         [(quantile(0.9, "fairpost_gateway_task_seconds", "task"), "{{task}}")],
     ),
     panel(
-        "Time of Postfix",
-        "Until Postfix has taken a mail; 90 of 100 are faster.",
+        "Postfix latency",
+        "Time until Postfix accepts a mail, 90th percentile.",
         "s",
         [(quantile(0.9, "fairpost_gateway_relay_seconds"), "90 %")],
     ),
     panel(
-        "Calls of programs",
-        "Webhooks that customers' programs have taken, or not.",
+        "Webhooks",
+        "Webhook calls to customers' applications, by result.",
         "reqps",
         [(f"sum by (result) ({rate('fairpost_gateway_webhooks_total')})", "{{result}}")],
     ),
     panel(
-        "Seals",
-        "Certificates that were sealed, and tries that failed.",
+        "Electronic seals",
+        "Delivery certificates that were sealed, and failed attempts.",
         "reqps",
         [(f"sum by (result) ({rate('fairpost_gateway_seals_total')})", "{{result}}")],
     ),
@@ -132,7 +132,7 @@ PANELS = [
     ),
     panel(
         "Uptime",
-        "Since when each process runs: short and short again is a crash loop.",
+        "Time since each process started. Repeated short uptimes indicate a crash loop.",
         "s",
         [(f"time() - {series('fairpost_gateway_start_time_seconds')}", "{{instance}}")],
     ),

@@ -1,4 +1,4 @@
-"""What parties ask for, and how fast they get it."""
+"""Client requests and their latency."""
 
 from .frame import panel, percentiles, quantile, rate, series
 
@@ -7,33 +7,33 @@ FAILED = rate("fairpost_grpc_requests_total", 'code!="ok"')
 
 PANELS = [
     panel(
-        "Time to a verdict, by member asked",
-        "From the admitted request to its answer with a token, where there was no verdict yet.",
+        "Verdict latency, by member",
+        "From admission of a request to the signed response, for exchanges without a verdict yet.",
         "s",
         percentiles("fairpost_release_seconds", labels='stage="whole"'),
     ),
     panel(
-        "Where the time goes",
-        "The stages of a request; 99 of 100 are faster. admit: check signatures; order: until an entry is applied; finish: votes, "
+        "Latency by stage",
+        "The stages of a request, 99th percentile. admit: check signatures; order: until an entry is applied; finish: votes, "
         "shares, token.",
         "s",
         [(quantile(0.99, "fairpost_release_seconds", "stage"), "{{stage}}")],
     ),
     panel(
-        "Verdicts, by member asked",
-        "Verdicts that each member has answered with.",
+        "Verdicts, by member",
+        "Verdicts that each member has returned to clients.",
         "reqps",
         [(f"sum by (instance) ({rate('fairpost_verdicts_total')})", "{{instance}}")],
     ),
     panel(
         "Decisions",
-        "What became of commands in the ledger. All members count the same.",
+        "Outcomes of commands in the ledger. The counts are the same on all members.",
         "cps",
         [(f"max by (outcome) ({rate('fairpost_decisions_total')})", "{{outcome}}")],
     ),
     panel(
         "Rejections",
-        "Requests that were not taken, by reason. The manual's page on metrics says what each means.",
+        "Rejected requests, by reason. The manual's page on metrics explains each reason.",
         "reqps",
         [(f"sum by (reason) ({rate('fairpost_rejections_total')})", "{{reason}}")],
     ),
@@ -46,7 +46,7 @@ PANELS = [
     ),
     panel(
         "Admission window",
-        "How many requests may work on a verdict at once. It shrinks while verdicts take longer than the target.",
+        "The limit on concurrent requests for a verdict. It shrinks while latency exceeds the target.",
         "none",
         [(series("fairpost_admission_window"), "{{instance}}")],
         min=0,
@@ -60,34 +60,34 @@ PANELS = [
     ),
     panel(
         "Undecided",
-        "Exchanges that were ordered and lack votes, as each member sees it.",
+        "Logged exchanges that lack a quorum of votes, on each member.",
         "none",
         [(series("fairpost_exchanges_undecided"), "{{instance}}")],
         min=0,
     ),
     panel(
         "Oldest undecided",
-        "For how long the oldest of them has been known. It should go back to 0 all the time.",
+        "Age of the oldest undecided exchange. It should keep returning to 0.",
         "s",
         [(series("fairpost_oldest_undecided_seconds"), "{{instance}}")],
         min=0,
     ),
     panel(
-        "Waiting for shares",
-        "Requests that wait because too few members have given a share.",
+        "Waiting for signature shares",
+        "Requests that are waiting because too few members have sent a signature share.",
         "none",
         [(series("fairpost_shares_missing"), "{{instance}}")],
         min=0,
     ),
     panel(
-        "Calls",
-        "gRPC calls that have ended, by service and method.",
+        "gRPC calls",
+        "Completed gRPC calls, by service and method.",
         "reqps",
         [(f"sum by (service, method) ({rate('fairpost_grpc_requests_total')})", "{{service}}/{{method}}")],
     ),
     panel(
-        "Calls that failed",
-        "gRPC calls that have not ended with ok, by code.",
+        "Failed gRPC calls",
+        "gRPC calls that ended with an error, by status code.",
         "reqps",
         [
             (
@@ -97,28 +97,28 @@ PANELS = [
         ],
     ),
     panel(
-        "Time of calls",
-        "Until a gRPC call of parties was answered; 99 of 100 are faster.",
+        "gRPC latency",
+        "Response time of clients' gRPC calls, 99th percentile.",
         "s",
         [(quantile(0.99, "fairpost_grpc_request_seconds", "method", 'service="Exchange"'), "{{method}}")],
     ),
     panel(
         "Queues",
-        "Requests that wait for their turn, by queue.",
+        "Requests waiting in each queue.",
         "none",
         [(f"sum by (queue) ({series('fairpost_queue_depth')})", "{{queue}}")],
         min=0,
     ),
     panel(
-        "Served",
-        "Requests whose turn it is, by queue.",
+        "In progress",
+        "Requests being processed, by queue.",
         "none",
         [(f"sum by (queue) ({series('fairpost_queue_working')})", "{{queue}}")],
         min=0,
     ),
     panel(
         "Connections",
-        "Connections by kind: of members and operators (known), of all others (strangers), not yet either (handshakes).",
+        "Connections by kind: members and operators (known), all others (strangers), and not yet identified (handshakes).",
         "none",
         [(f"sum by (kind) ({series('fairpost_connections')})", "{{kind}}")],
         min=0,

@@ -7,14 +7,14 @@ TITLE = "Fairpost / Storage"
 PANELS = [
     panel(
         "Disk free",
-        "What each member may still write to the file system of its data folder.",
+        "Space available to each member on the file system of its data directory.",
         "bytes",
         [(series("fairpost_disk_free_bytes"), "{{instance}}")],
         min=0,
     ),
     panel(
         "Disk used",
-        "How full that file system is, also by what is not Fairpost's.",
+        "How full that file system is, including files that are not Fairpost's.",
         "percentunit",
         [
             (
@@ -27,7 +27,7 @@ PANELS = [
     ),
     panel(
         "Disk full in",
-        "If it goes on as in the last hour; 30 days stand for that or longer.",
+        "Extrapolated from the last hour, and capped at 30 days.",
         "s",
         [
             (
@@ -39,20 +39,20 @@ PANELS = [
         min=0,
     ),
     panel(
-        "Log: write and sync",
+        "Raft log fsync latency",
         "One batch to Raft's log, with sync. Every verdict waits for it on several members.",
         "s",
         percentiles("fairpost_log_fsync_seconds"),
     ),
     panel(
-        "Witness: write and sync",
+        "Witness store fsync latency",
         "One batch to the witness store, with sync. Every vote waits for it.",
         "s",
         percentiles("fairpost_witness_fsync_seconds"),
     ),
     panel(
-        "Ledger: write",
-        "One batch to the ledger.",
+        "Ledger write latency",
+        "Time to write one batch to the ledger.",
         "s",
         percentiles("fairpost_ledger_write_seconds"),
     ),
@@ -75,7 +75,7 @@ PANELS = [
     ),
     panel(
         "Log entries",
-        "Entries in Raft's log: from the last that was purged to the last there is.",
+        "Entries in the Raft log that have not been purged.",
         "none",
         [
             (
@@ -87,38 +87,38 @@ PANELS = [
     ),
     panel(
         "Evidence log",
-        "Leaves in the evidence log. All members must come to the same.",
+        "Leaves in the evidence log. All members must converge on the same number.",
         "none",
         [(series("fairpost_evidence_log_size"), "{{instance}}")],
         min=0,
     ),
     panel(
         "Ledger",
-        "The last entry that each member's ledger has decided.",
+        "The last log entry that each member's ledger has applied.",
         "none",
         [(series("fairpost_ledger_sequence"), "{{instance}}")],
         min=0,
     ),
     panel(
         "Evidence dropped",
-        "Exchanges whose signed bytes were dropped because the view's retention was over.",
+        "Exchanges whose signed statements were deleted at the end of the retention period.",
         "cps",
         [(rate("fairpost_evidence_dropped_total"), "{{instance}}")],
         min=0,
     ),
     panel(
         "History",
-        "How many current members hold the past epoch that the fewest hold, and how many past epochs each one lacks.",
+        "The replica count of the least replicated past epoch, and how many past epochs each member lacks.",
         "none",
         [
-            (f"min({series('fairpost_history_fewest_holders')})", "fewest holders"),
+            (f"min({series('fairpost_history_fewest_holders')})", "fewest replicas"),
             (series("fairpost_history_epochs_missing"), "missing at {{instance}}"),
         ],
         min=0,
     ),
     panel(
         "History catch-up",
-        "Verdicts that each member has yet to fetch of the epoch that it is fetching.",
+        "Verdicts that each member has yet to fetch for the epoch that it is replicating.",
         "none",
         [(series("fairpost_history_verdicts_to_fetch"), "{{instance}}")],
         min=0,

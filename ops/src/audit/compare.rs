@@ -7,31 +7,29 @@ use fairpost_proto::misconduct::{self, Act, Conviction, Culprit, Misconduct};
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
-use super::log::Step;
+use super::log_reader::AuditedEntry;
 use super::votes::{Votes, holds};
 
 /// How many places where logs part are shown.
 const SHOWN: usize = 20;
 
-/// A place from which on logs differ.
+/// The position at which logs start to differ.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Parting {
+pub struct LogDivergence {
     /// The first entry that differs.
     pub sequence: u64,
     /// Index of the first leaf that differs, as far as both have one.
     pub index: Option<u64>,
     /// Who has what.
-    pub groups: Vec<Group>,
+    pub groups: Vec<MatchingLogs>,
 }
 
-/// Logs that have the same at the place where they part from others.
+/// Logs that agree with each other at a divergence.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Group {
-    /// The logs.
+pub struct MatchingLogs {
     pub logs: Vec<String>,
     /// The size after that entry.
     pub size: u64,
-    /// The root.
     pub root: String,
     /// How many members signed that root, as far as these logs have their votes.
     pub signed_by: usize,
@@ -39,9 +37,9 @@ pub struct Group {
     pub quorum: bool,
 }
 
-/// Somebody who is convicted, with the proof.
+/// A culprit, with the proof of its misconduct.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Convicted {
+pub struct ProvenMisconduct {
     /// The member, or how many members.
     pub culprit: String,
     /// What was done: "leaves", "roots", "entries" or "tokens".
@@ -56,7 +54,6 @@ pub struct Convicted {
     pub found_in: String,
     /// The file that the proof was written to.
     pub file: Option<String>,
-    /// The proof.
     #[serde(skip)]
     pub proof: Vec<u8>,
     /// The beginning of the file's name.
@@ -64,7 +61,7 @@ pub struct Convicted {
     pub stem: String,
 }
 
-impl Convicted {
+impl ProvenMisconduct {
     /// If this proof convicts somebody by the trust file at hand.
     pub fn of(trust: &Trust, proof: &Misconduct, found_in: &str) -> Option<Self> {
         let Conviction { culprit, subject, first, second } = misconduct::verify(proof, trust).ok()?;
@@ -95,11 +92,11 @@ impl Convicted {
     }
 }
 
-/// What came of comparing.
-pub(super) struct Compared {
-    pub(super) partings: Vec<Parting>,
+/// The result of comparing logs.
+pub(super) struct LogComparison {
+    pub(super) partings: Vec<LogDivergence>,
     pub(super) parted_entries: u64,
-    pub(super) convicted: Vec<Convicted>,
+    pub(super) convicted: Vec<ProvenMisconduct>,
     /// Logs that begin where none comes that began before them.
     pub(super) apart: Vec<String>,
 }
@@ -108,9 +105,9 @@ pub(super) struct Comparison<'t> {
     trust: &'t Trust,
     /// How many groups there were at the last entry that several logs had.
     groups: usize,
-    compared: Compared,
+    compared: LogComparison,
     /// What logs go on from that begin later than others, until one of those comes there.
-    later: Vec<(String, Step)>,
+    later: Vec<(String, AuditedEntry)>,
     votes: Votes<'t>,
     /// Of the epoch.
     quorum: usize,
@@ -121,7 +118,7 @@ impl<'t> Comparison<'t> {
         Self {
             trust,
             groups: 1,
-            compared: Compared {
+            compared: LogComparison {
                 partings: Vec::new(),
                 parted_entries: 0,
                 convicted: Vec::new(),
@@ -134,35 +131,38 @@ impl<'t> Comparison<'t> {
     }
 
     /// Takes what the logs go on from. Those that begin first are compared by that at once.
-    pub(super) fn begin(&mut self, beginnings: Vec<(String, Step)>) {
+    pub(super) fn begin(&mut self, beginnings: Vec<(String, AuditedEntry)>) {
         let least = beginnings.iter().map(|(_, step)| step.entry.log_size).min();
         let (first, later): (Vec<_>, Vec<_>) =
             beginnings.into_iter().partition(|(_, step)| Some(step.entry.log_size) == least);
-        let present: Vec<(&str, &Step)> = first.iter().map(|(name, step)| (name.as_str(), step)).collect();
+        let present: Vec<(&str, &AuditedEntry)> =
+            first.iter().map(|(name, step)| (name.as_str(), step)).collect();
         let sequence = present.first().map(|(_, step)| step.entry.sequence).unwrap_or_default();
         self.step(sequence, &present);
         self.later = later;
     }
 
     /// Compares what these logs have as the entry with this sequence, and what others go on from behind it.
-    pub(super) fn step(&mut self, sequence: u64, present: &[(&str, &Step)]) {
+    pub(super) fn step(&mut self, sequence: u64, present: &[(&str, &AuditedEntry)]) {
         let (begun, later): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.later).into_iter().partition(|(_, begin)| {
                 let size = begin.entry.log_size;
                 present.iter().any(|(_, step)| step.entry.log_size == size && !step.entry.leaves.is_empty())
             });
         self.later = later;
-        let goes_on = |begin: &Step| present.iter().any(|(_, step)| log_after(step) == log_after(begin));
-        let mut all: Vec<(&str, &Step)> = present.to_vec();
+        let goes_on =
+            |begin: &AuditedEntry| present.iter().any(|(_, step)| log_after(step) == log_after(begin));
+        let mut all: Vec<(&str, &AuditedEntry)> = present.to_vec();
         // One that goes on from another root has parted from all of these.
         all.extend(
             begun.iter().filter(|(_, begin)| !goes_on(begin)).map(|(name, begin)| (name.as_str(), begin)),
         );
         let present = &all;
-        let mut groups: Vec<Vec<(&str, &Step)>> = Vec::new();
+        let mut groups: Vec<Vec<(&str, &AuditedEntry)>> = Vec::new();
         for (name, step) in present {
-            let same =
-                |group: &Vec<(&str, &Step)>| group.first().is_some_and(|(_, other)| is_same(step, other));
+            let same = |group: &Vec<(&str, &AuditedEntry)>| {
+                group.first().is_some_and(|(_, other)| is_same(step, other))
+            };
             match groups.iter_mut().find(|group| same(group)) {
                 Some(group) => group.push((name, step)),
                 None => groups.push(vec![(name, step)]),
@@ -181,7 +181,7 @@ impl<'t> Comparison<'t> {
         }
     }
 
-    fn parting(&self, sequence: u64, groups: &[Vec<(&str, &Step)>]) -> Parting {
+    fn parting(&self, sequence: u64, groups: &[Vec<(&str, &AuditedEntry)>]) -> LogDivergence {
         let mut index = None;
         if let [first, second, ..] = groups
             && let (Some((_, one)), Some((_, other))) = (first.first(), second.first())
@@ -207,7 +207,7 @@ impl<'t> Comparison<'t> {
                 .collect();
             signers.sort_unstable();
             signers.dedup();
-            Some(Group {
+            Some(MatchingLogs {
                 logs: group.iter().map(|(name, _)| (*name).to_owned()).collect(),
                 size: entry.log_size,
                 root: entry.log_root.to_string(),
@@ -215,36 +215,36 @@ impl<'t> Comparison<'t> {
                 quorum: signers.len() >= self.quorum,
             })
         });
-        Parting { sequence, index, groups: groups.collect() }
+        LogDivergence { sequence, index, groups: groups.collect() }
     }
 
     fn convict(&mut self, act: Act) {
         let proof = Misconduct::new(self.trust.clone(), act);
-        if let Some(convicted) = Convicted::of(self.trust, &proof, "the logs") {
+        if let Some(convicted) = ProvenMisconduct::of(self.trust, &proof, "the logs") {
             add(&mut self.compared.convicted, convicted);
         }
     }
 
-    pub(super) fn finish(mut self) -> Compared {
+    pub(super) fn finish(mut self) -> LogComparison {
         self.compared.apart = self.later.into_iter().map(|(name, _)| name).collect();
         self.compared
     }
 }
 
 /// Adds a conviction, if the culprit is not convicted of the like yet.
-pub(super) fn add(all: &mut Vec<Convicted>, convicted: Convicted) {
-    let same = |held: &Convicted| (&held.culprit, held.kind) == (&convicted.culprit, convicted.kind);
+pub(super) fn add(all: &mut Vec<ProvenMisconduct>, convicted: ProvenMisconduct) {
+    let same = |held: &ProvenMisconduct| (&held.culprit, held.kind) == (&convicted.culprit, convicted.kind);
     if !all.iter().any(same) {
         all.push(convicted);
     }
 }
 
-fn is_same(one: &Step, other: &Step) -> bool {
+fn is_same(one: &AuditedEntry, other: &AuditedEntry) -> bool {
     Arc::ptr_eq(&one.entry, &other.entry)
         || (log_after(one) == log_after(other) && one.entry.leaves == other.entry.leaves)
 }
 
 /// Size and root of the log after an entry.
-fn log_after(step: &Step) -> (u64, Digest) {
+fn log_after(step: &AuditedEntry) -> (u64, Digest) {
     (step.entry.log_size, step.entry.log_root)
 }

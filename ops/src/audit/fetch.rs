@@ -18,11 +18,11 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::report::Missing;
-use super::{Source, origin};
+use super::report::MissingLog;
+use super::{AuditInput, origin};
 use crate::backup::records;
 use crate::cluster::Cluster;
-use crate::evidence::{Error, Holders, Options, Progress, export_from, is_archived, keep_trust};
+use crate::evidence::{EpochReplicas, Error, Options, Progress, export_from, is_archived, keep_trust};
 use crate::operator;
 
 /// How many names for a temporary folder are tried.
@@ -37,12 +37,12 @@ const SLOW: u64 = 64 << 10;
 const UNFINISHED: &str = ".unfinished";
 
 /// A folder for fetched logs, which hold personal data: its owner's alone, and removed if it was made for one audit.
-pub struct Folder {
+pub struct LogDirectory {
     path: PathBuf,
     temporary: bool,
 }
 
-impl Folder {
+impl LogDirectory {
     /// This folder, which stays; or a temporary one.
     ///
     /// # Errors
@@ -92,7 +92,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for LogDirectory {
     fn drop(&mut self) {
         if self.temporary {
             // What can't be removed is removed with all temporary files.
@@ -101,17 +101,16 @@ impl Drop for Folder {
     }
 }
 
-/// All copies of one epoch, as far as they could be had.
+/// All copies of one epoch that could be fetched.
 #[derive(Debug, Default)]
-pub struct Fetched {
-    /// The epoch.
+pub struct FetchedLogs {
     pub epoch: u32,
     /// Those that are in the folder now.
-    pub sources: Vec<Source>,
+    pub sources: Vec<AuditInput>,
     /// Those of them that were there before this audit began, by node, and since when.
     pub kept: Vec<(String, Timestamp)>,
     /// Those that could not be had.
-    pub missing: Vec<Missing>,
+    pub missing: Vec<MissingLog>,
     /// Current members that say that they have no copy.
     pub not_held_by: Vec<String>,
     /// What the members say of it, if it has ended.
@@ -150,7 +149,7 @@ pub async fn fetch(
     folder: &Path,
     epoch: Option<u32>,
     progress: Progress<'_>,
-) -> Result<Vec<Fetched>, Error> {
+) -> Result<Vec<FetchedLogs>, Error> {
     let newest = cluster.view().epoch();
     if let Some(epoch) = epoch.filter(|epoch| *epoch > newest) {
         return Err(Error::NoEpoch { epoch });
@@ -167,7 +166,7 @@ pub async fn fetch(
         }
         let past: Vec<u32> = (0..newest).rev().filter(is_wanted).collect();
         if !past.is_empty() {
-            let holders = Holders::ask(cluster).await?;
+            let holders = EpochReplicas::ask(cluster).await?;
             for epoch in past {
                 all.push(fetch_past(cluster, folder, epoch, &holders, progress).await?);
             }
@@ -186,9 +185,9 @@ async fn fetch_past(
     cluster: &Cluster,
     folder: &Path,
     epoch: u32,
-    holders: &Holders<'_>,
+    holders: &EpochReplicas<'_>,
     progress: Progress<'_>,
-) -> Result<Fetched, Error> {
+) -> Result<FetchedLogs, Error> {
     let (stored, has_only_records) = (holders.stored(epoch), holders.has_only_records(epoch));
     let stored = stored.into_iter().map(|(member, holding)| Replica {
         member,
@@ -215,12 +214,12 @@ async fn fetch_past(
         match holders.silent().find(|(silent, _)| *silent == node) {
             _ if has_come(&node) || current.contains(&node.as_str()) => {}
             Some((_, reason)) => {
-                fetched.missing.push(Missing { node, reason: format!("it does not answer: {reason}") })
+                fetched.missing.push(MissingLog { node, reason: format!("it does not answer: {reason}") })
             }
             None => fetched.not_held_by.push(node),
         }
     }
-    Ok(Fetched { past: Some(Past { final_size: holders.final_size(epoch), is_partial }), ..fetched })
+    Ok(FetchedLogs { past: Some(Past { final_size: holders.final_size(epoch), is_partial }), ..fetched })
 }
 
 /// Fetches these copies of one epoch into the folder, all at once. A log that is there already is taken as it is.
@@ -234,7 +233,7 @@ async fn fetch_replicas(
     epoch: u32,
     replicas: &[Replica<'_>],
     progress: Progress<'_>,
-) -> Result<Fetched, Error> {
+) -> Result<FetchedLogs, Error> {
     let reached: RefCell<BTreeMap<String, (u64, u64)>> = RefCell::default();
     let together = |node: &str, done: u64, all: u64| {
         let mut reached = reached.borrow_mut();
@@ -275,7 +274,7 @@ async fn fetch_replicas(
         ended.send_modify(|ended| *ended += 1);
         (node, fetched)
     });
-    let (mut all, mut too_long) = (Fetched { epoch, ..Fetched::default() }, 0);
+    let (mut all, mut too_long) = (FetchedLogs { epoch, ..FetchedLogs::default() }, 0);
     for (node, fetched) in join_all(fetching).await {
         match fetched {
             Ok(paths) => {
@@ -283,7 +282,7 @@ async fn fetch_replicas(
                     let since = written(&path);
                     all.kept.extend((since < begun).then(|| (node.clone(), since)));
                     // A member's copy of a past epoch may come from another member's ledger.
-                    all.sources.push(Source {
+                    all.sources.push(AuditInput {
                         name: node.clone(),
                         path,
                         node: is_newest.then(|| node.clone()),
@@ -297,7 +296,7 @@ async fn fetch_replicas(
                     // Not all of these lie: the disk is too small.
                     return Err(error);
                 }
-                all.missing.push(Missing { node, reason: error.to_string() });
+                all.missing.push(MissingLog { node, reason: error.to_string() });
             }
         }
     }
@@ -355,8 +354,8 @@ fn slowly(there: &[u64], faults: usize) -> Duration {
 }
 
 /// The logs that are to be read, and why the others are not.
-fn to_read(sources: Vec<Source>, faults: usize) -> (Vec<Source>, Vec<Missing>) {
-    let length = |source: &Source| length(&source.path).unwrap_or_default();
+fn to_read(sources: Vec<AuditInput>, faults: usize) -> (Vec<AuditInput>, Vec<MissingLog>) {
+    let length = |source: &AuditInput| length(&source.path).unwrap_or_default();
     let longest = longest(&sources.iter().map(length).collect::<Vec<_>>(), faults);
     let (sources, made_up): (Vec<_>, Vec<_>) =
         sources.into_iter().partition(|source| length(source) <= longest);
@@ -365,7 +364,7 @@ fn to_read(sources: Vec<Source>, faults: usize) -> (Vec<Source>, Vec<Missing>) {
             "its log has {} bytes, far more than the other servers' logs, and was skipped",
             length(&source)
         );
-        Missing { node: source.name, reason }
+        MissingLog { node: source.name, reason }
     });
     (sources, made_up.collect())
 }
@@ -435,7 +434,7 @@ mod tests {
         let sources = lengths.map(|(name, length)| {
             let path = folder.path().join(name);
             fs::File::create_new(&path).unwrap().set_len(length).unwrap();
-            Source { name: name.into(), path, node: None }
+            AuditInput { name: name.into(), path, node: None }
         });
         let (read, missing) = to_read(sources.into(), 1);
         assert_eq!(read.iter().map(|source| source.name.as_str()).collect::<Vec<_>>(), ["n1", "n3", "n4"]);

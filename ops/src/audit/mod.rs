@@ -34,11 +34,11 @@
 //! contains (test `many_leaves_for_one_exchange_hold_no_audit_up`).
 
 mod compare;
-mod decided;
+mod conflicting_tokens;
 mod fetch;
-mod log;
+mod log_reader;
+mod render;
 mod report;
-mod show;
 mod votes;
 
 use std::collections::BTreeMap;
@@ -52,23 +52,22 @@ use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
-pub use compare::{Convicted, Group, Parting};
-pub use fetch::{Fetched, Folder, fetch};
-pub use report::{AuditedEpoch, AuditedLog, AuditedRecords, Missing, Report, State};
-pub use show::table;
+pub use compare::{LogDivergence, MatchingLogs, ProvenMisconduct};
+pub use fetch::{FetchedLogs, LogDirectory, fetch};
+pub use render::table;
+pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedRecords, MissingLog, Report};
 
 use crate::backup::records;
-use crate::evidence::Gap;
-use compare::{Compared, Comparison};
-use decided::Decided;
-use log::Log;
+use crate::evidence::IncompleteEpoch;
+use compare::{Comparison, LogComparison};
+use conflicting_tokens::Decided;
+use log_reader::LogReader;
 
 /// A log to audit, or a file of verdict records.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct AuditInput {
     /// How it is called in the report: the node, or the file.
     pub name: String,
-    /// The file.
     pub path: PathBuf,
     /// Whose log it has to be, if that is known.
     pub node: Option<String>,
@@ -78,9 +77,7 @@ pub struct Source {
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {source}")]
 pub struct Error {
-    /// The file.
     pub path: PathBuf,
-    /// What the system says.
     pub source: io::Error,
 }
 
@@ -89,8 +86,9 @@ pub struct Error {
 /// # Errors
 ///
 /// If one can't be read. All that is wrong with what was read is in the report.
-pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Result<Report, Error> {
-    let own_epoch = |source: &Source| origin(&source.path).filter(|(cluster, _)| *cluster == trust.cluster());
+pub fn audit(trust: &Trust, sources: &[AuditInput], progress: &dyn Fn(u64)) -> Result<Report, Error> {
+    let own_epoch =
+        |source: &AuditInput| origin(&source.path).filter(|(cluster, _)| *cluster == trust.cluster());
     let epochs: Vec<Option<u32>> = sources.iter().map(|source| Some(own_epoch(source)?.1)).collect();
     let known = trust.view().epoch();
     // A file that is of no epoch of this cluster is reported with the newest one that is audited.
@@ -105,12 +103,15 @@ pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Resul
                      trust file with `fairpostctl change fetch`, or from an operator",
                     source.name
                 );
-                gaps.push(Gap { epoch, reason });
+                gaps.push(IncompleteEpoch { epoch, reason });
             }
         }
     }
-    let groups =
-        groups.into_iter().rev().map(|(epoch, sources)| Fetched { epoch, sources, ..Fetched::default() });
+    let groups = groups.into_iter().rev().map(|(epoch, sources)| FetchedLogs {
+        epoch,
+        sources,
+        ..FetchedLogs::default()
+    });
     audit_epochs(trust, &groups.collect::<Vec<_>>(), gaps, progress)
 }
 
@@ -119,7 +120,7 @@ pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Resul
 /// # Errors
 ///
 /// As [`audit`].
-pub fn audit_fetched(trust: &Trust, epochs: &[Fetched], progress: &dyn Fn(u64)) -> Result<Report, Error> {
+pub fn audit_fetched(trust: &Trust, epochs: &[FetchedLogs], progress: &dyn Fn(u64)) -> Result<Report, Error> {
     audit_epochs(trust, epochs, Vec::new(), progress)
 }
 
@@ -133,8 +134,8 @@ fn origin(path: &Path) -> Option<(ClusterId, u32)> {
 
 fn audit_epochs(
     trust: &Trust,
-    epochs: &[Fetched],
-    mut gaps: Vec<Gap>,
+    epochs: &[FetchedLogs],
+    mut gaps: Vec<IncompleteEpoch>,
     progress: &dyn Fn(u64),
 ) -> Result<Report, Error> {
     let (mut decided, mut audited, mut convicted) = (Decided::default(), Vec::new(), Vec::new());
@@ -151,28 +152,28 @@ fn audit_epochs(
     }
     let two_tokens = decided.find_two(trust, epochs.iter().flat_map(|fetched| &fetched.sources));
     let proof = two_tokens.map(|act| Misconduct::new(trust.clone(), act));
-    convicted.extend(proof.and_then(|proof| Convicted::of(trust, &proof, "the logs")));
+    convicted.extend(proof.and_then(|proof| ProvenMisconduct::of(trust, &proof, "the logs")));
     Ok(Report::new(trust, audited, gaps, convicted))
 }
 
 fn compare_logs(
     trust: &Trust,
     epoch: u32,
-    sources: &[&Source],
+    sources: &[&AuditInput],
     decided: &mut Decided,
     progress: &dyn Fn(u64),
-) -> Result<(Vec<AuditedLog>, Compared), Error> {
+) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
     let mut tokens = Tokens::new(trust.cluster(), trust.public_key());
-    let mut logs: Vec<Log<'_>> = Vec::new();
+    let mut logs: Vec<LogReader<'_>> = Vec::new();
     for (place, source) in sources.iter().enumerate() {
-        logs.push(Log::open(source, trust, place)?);
+        logs.push(LogReader::open(source, trust, place)?);
     }
     let mut comparison = Comparison::new(trust, epoch);
-    comparison.begin(logs.iter().filter_map(Log::beginning).collect());
+    comparison.begin(logs.iter().filter_map(LogReader::beginning).collect());
     for log in &mut logs {
         log.advance(&mut tokens)?;
     }
-    while let Some(sequence) = logs.iter().filter_map(Log::sequence).min() {
+    while let Some(sequence) = logs.iter().filter_map(LogReader::sequence).min() {
         let present = logs.iter().filter(|log| log.sequence() == Some(sequence));
         let present: Vec<_> = present.filter_map(|log| Some((log.name(), log.step()?))).collect();
         comparison.step(sequence, &present);
@@ -183,14 +184,18 @@ fn compare_logs(
         }
         if tokens.is_due() {
             check(&mut tokens, &mut logs);
-            progress(logs.iter().map(Log::leaves).max().unwrap_or_default());
+            progress(logs.iter().map(LogReader::leaves).max().unwrap_or_default());
         }
     }
     check(&mut tokens, &mut logs);
     Ok((logs.into_iter().map(|log| log.finish(trust)).collect(), comparison.finish()))
 }
 
-fn verify_records(trust: &Trust, source: &Source, decided: &mut Decided) -> Result<AuditedRecords, Error> {
+fn verify_records(
+    trust: &Trust,
+    source: &AuditInput,
+    decided: &mut Decided,
+) -> Result<AuditedRecords, Error> {
     let verified = records::verify(&source.path, trust, |record| decided.add(&record.leaf));
     let records::Verified { records, replaces_log, problem } = verified.map_err(|error| {
         let cause = match error {
@@ -202,7 +207,7 @@ fn verify_records(trust: &Trust, source: &Source, decided: &mut Decided) -> Resu
     Ok(AuditedRecords { name: source.name.clone(), records, replaces_log, problem })
 }
 
-fn check(tokens: &mut Tokens, logs: &mut [Log<'_>]) {
+fn check(tokens: &mut Tokens, logs: &mut [LogReader<'_>]) {
     for refused in tokens.verify(&mut OsRng) {
         if let Some(log) = logs.get_mut(refused.log) {
             log.refuse(&refused);

@@ -5,19 +5,19 @@ use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
-use super::compare::{Compared, Convicted, Parting, add};
-use super::fetch::Fetched;
+use super::compare::{LogComparison, LogDivergence, ProvenMisconduct, add};
+use super::fetch::FetchedLogs;
 use crate::blame;
-use crate::cluster::Said;
-use crate::evidence::{self, Extent, Gap};
+use crate::cluster::MemberResponse;
+use crate::evidence::{self, EpochExtent, IncompleteEpoch};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// What the cluster's logs are.
+/// The overall result of an audit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum State {
+pub enum AuditResult {
     /// All hold and agree.
     Clean,
     /// Those that could be had and compared do; some could not, an epoch is incomplete, or none is of now.
@@ -28,7 +28,7 @@ pub enum State {
     Unreached,
 }
 
-impl State {
+impl AuditResult {
     /// What the command exits with.
     pub const fn exit_code(self) -> u8 {
         match self {
@@ -48,18 +48,18 @@ pub struct Report {
     /// The cluster's id.
     pub cluster: String,
     /// The whole in a word.
-    pub state: State,
+    pub state: AuditResult,
     /// The newest epoch that was audited.
     #[serde(flatten)]
     pub newest: AuditedEpoch,
     /// The others, the latest first.
     pub earlier_epochs: Vec<AuditedEpoch>,
     /// The epochs that were to be audited, and are missing or end early.
-    pub incomplete_epochs: Vec<Gap>,
+    pub incomplete_epochs: Vec<IncompleteEpoch>,
     /// The epochs that were not asked for, because an epoch or files were named.
     pub skipped_epochs: Vec<u32>,
     /// Who is convicted, in any epoch.
-    pub convicted: Vec<Convicted>,
+    pub convicted: Vec<ProvenMisconduct>,
     /// What nodes blame members for; null where no node was asked.
     pub blames: Option<Vec<blame::Blame>>,
 }
@@ -67,20 +67,18 @@ pub struct Report {
 /// One epoch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct AuditedEpoch {
-    /// The epoch.
     pub epoch: u32,
     /// Up to which size all logs were compared: the shortest one's.
     pub compared_size: u64,
-    /// The logs.
     pub logs: Vec<AuditedLog>,
     /// The verdict records beside them, or in their place.
     pub records: Vec<AuditedRecords>,
     /// Current members that have no copy of it to audit.
     pub not_held_by: Vec<String>,
     /// Nodes whose logs could not be had.
-    pub missing: Vec<Missing>,
+    pub missing: Vec<MissingLog>,
     /// Where logs part.
-    pub partings: Vec<Parting>,
+    pub partings: Vec<LogDivergence>,
     /// How many entries differ between logs.
     pub parted_entries: u64,
 }
@@ -113,12 +111,10 @@ pub struct AuditedLog {
     pub verification: evidence::Report,
 }
 
-/// A node whose log could not be had.
+/// A server whose log could not be fetched.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Missing {
-    /// The node.
+pub struct MissingLog {
     pub node: String,
-    /// Why.
     pub reason: String,
 }
 
@@ -135,10 +131,10 @@ impl AuditedLog {
 
 impl AuditedEpoch {
     pub(super) fn new(
-        fetched: &Fetched,
+        fetched: &FetchedLogs,
         mut logs: Vec<AuditedLog>,
         records: Vec<AuditedRecords>,
-        compared: Compared,
+        compared: LogComparison,
     ) -> Self {
         let longest = logs.iter().map(AuditedLog::size).max().unwrap_or_default();
         for log in &mut logs {
@@ -160,13 +156,13 @@ impl AuditedEpoch {
     }
 
     /// What is missing of a past epoch that was fetched.
-    pub(super) fn gap(&self, trust: &Trust, fetched: &Fetched) -> Option<Gap> {
+    pub(super) fn gap(&self, trust: &Trust, fetched: &FetchedLogs) -> Option<IncompleteEpoch> {
         let past = fetched.past.as_ref()?;
         let size = self.logs.iter().map(AuditedLog::size).max();
         let replaces_log = self.records.iter().any(|records| records.replaces_log);
-        let gap = Extent { size, replaces_log, final_size: past.final_size }.gap(trust, self.epoch);
+        let gap = EpochExtent { size, replaces_log, final_size: past.final_size }.gap(trust, self.epoch);
         let reason = "the members have only part of this epoch's log".to_owned();
-        gap.or(past.is_partial.then_some(Gap { epoch: self.epoch, reason }))
+        gap.or(past.is_partial.then_some(IncompleteEpoch { epoch: self.epoch, reason }))
     }
 
     fn is_valid(&self) -> bool {
@@ -193,8 +189,8 @@ impl Report {
     pub(super) fn new(
         trust: &Trust,
         epochs: Vec<AuditedEpoch>,
-        gaps: Vec<Gap>,
-        found: Vec<Convicted>,
+        gaps: Vec<IncompleteEpoch>,
+        found: Vec<ProvenMisconduct>,
     ) -> Self {
         let is_skipped = |number: &u32| epochs.iter().all(|epoch| epoch.epoch != *number);
         let skipped_epochs = (0..=trust.view().epoch()).filter(is_skipped).collect();
@@ -203,7 +199,7 @@ impl Report {
         let mut report = Self {
             version: VERSION,
             cluster: trust.cluster().to_string(),
-            state: State::Clean,
+            state: AuditResult::Clean,
             newest: epochs.next().unwrap_or_default(),
             earlier_epochs: epochs.collect(),
             incomplete_epochs: gaps,
@@ -221,11 +217,11 @@ impl Report {
     }
 
     /// Adds what nodes blame members for. A proof among that convicts as one from the logs does.
-    pub fn blame(&mut self, trust: &Trust, said: &[Said<Blames>], proofs: &[(String, Misconduct)]) {
+    pub fn blame(&mut self, trust: &Trust, said: &[MemberResponse<Blames>], proofs: &[(String, Misconduct)]) {
         self.blames = Some(blame::Report::new(trust.view(), said).blames);
         for (node, proof) in proofs {
             let found = format!("the data stored on {node}");
-            if let Some(convicted) = Convicted::of(trust, proof, &found) {
+            if let Some(convicted) = ProvenMisconduct::of(trust, proof, &found) {
                 add(&mut self.convicted, convicted);
             }
         }
@@ -234,13 +230,13 @@ impl Report {
 
     fn judge(&mut self) {
         self.state = if !self.epochs().all(AuditedEpoch::is_valid) || !self.convicted.is_empty() {
-            State::Invalid
+            AuditResult::Invalid
         } else if self.epochs().all(AuditedEpoch::is_unreached) {
-            State::Unreached
+            AuditResult::Unreached
         } else if !self.epochs().all(AuditedEpoch::is_complete) || !self.incomplete_epochs.is_empty() {
-            State::Incomplete
+            AuditResult::Incomplete
         } else {
-            State::Clean
+            AuditResult::Clean
         };
     }
 }

@@ -99,7 +99,7 @@ fn audited_files(trust: &Trust, files: impl IntoIterator<Item = Vec<u8>>) -> Rep
         let name = sources.len().to_string();
         let path = folder.path().join(&name);
         fs::write(&path, file).unwrap();
-        sources.push(Source { name, path, node: None });
+        sources.push(AuditInput { name, path, node: None });
     }
     audit(trust, &sources, &|_| {}).unwrap()
 }
@@ -137,17 +137,17 @@ fn convicted(report: &Report) -> Vec<(&str, &str)> {
 #[test]
 fn a_log_that_begins_later_is_compared_by_what_it_goes_on_from() {
     let trust = trust("post");
-    let cases: [(&[Range], State); 8] = [
-        (&[(0, 0, 3), (0, 0, 2)], State::Clean),
-        (&[(0, 0, 2), (0, 2, 2)], State::Clean),
-        (&[(0, 0, 2), (0, 2, 4)], State::Clean),
-        (&[(0, 2, 2), (0, 2, 4)], State::Clean),
+    let cases: [(&[Range], AuditResult); 8] = [
+        (&[(0, 0, 3), (0, 0, 2)], AuditResult::Clean),
+        (&[(0, 0, 2), (0, 2, 2)], AuditResult::Clean),
+        (&[(0, 0, 2), (0, 2, 4)], AuditResult::Clean),
+        (&[(0, 2, 2), (0, 2, 4)], AuditResult::Clean),
         // These two have nothing in common, unless a third joins them.
-        (&[(0, 0, 2), (0, 3, 4)], State::Incomplete),
-        (&[(0, 0, 2), (0, 3, 4), (0, 1, 4)], State::Clean),
+        (&[(0, 0, 2), (0, 3, 4)], AuditResult::Incomplete),
+        (&[(0, 0, 2), (0, 3, 4), (0, 1, 4)], AuditResult::Clean),
         // All that there is to compare is a root.
-        (&[(0, 0, 2), (1, 2, 2)], State::Invalid),
-        (&[(0, 2, 2), (1, 2, 2)], State::Invalid),
+        (&[(0, 0, 2), (1, 2, 2)], AuditResult::Invalid),
+        (&[(0, 2, 2), (1, 2, 2)], AuditResult::Invalid),
     ];
     for (ranges, expected) in cases {
         let report = audited(&trust, ranges);
@@ -160,7 +160,7 @@ fn a_log_that_begins_later_is_compared_by_what_it_goes_on_from() {
 #[test]
 fn it_is_not_said_to_hold_what_nothing_signed_speaks_for() {
     let report = audited(&trust("post"), &[(0, 0, 2), (0, 0, 2)]);
-    assert_eq!(report.state, State::Clean);
+    assert_eq!(report.state, AuditResult::Clean);
     let texts = [table(&report), crate::evidence::table(&report.newest.logs[0].verification)];
     for text in texts {
         assert!(text.contains("has 2 leaves that no signature covers"), "{text}");
@@ -173,7 +173,7 @@ fn a_file_that_cannot_be_read_is_no_finding() {
     let trust = trust("post");
     // A folder can be opened.
     for path in ["/nowhere/n1.evidence", "/"] {
-        let source = Source { name: path.into(), path: path.into(), node: None };
+        let source = AuditInput { name: path.into(), path: path.into(), node: None };
         assert!(audit(&trust, &[source], &|_| {}).is_err(), "{path}");
     }
 }
@@ -255,11 +255,11 @@ fn two_tokens_are_found_across_kinds_of_files() {
     let sources = [("n1.evidence", log), ("n2.verdicts", writer.finish().unwrap())].map(|(name, bytes)| {
         let path = folder.path().join(name);
         fs::write(&path, bytes).unwrap();
-        Source { name: name.into(), path, node: None }
+        AuditInput { name: name.into(), path, node: None }
     });
     let report = audit(&trust, &sources, &|_| {}).unwrap();
     let kinds: Vec<&str> = report.convicted.iter().map(|it| it.kind).collect();
-    assert_eq!((report.state, kinds), (State::Invalid, vec!["tokens"]), "{}", table(&report));
+    assert_eq!((report.state, kinds), (AuditResult::Invalid, vec!["tokens"]), "{}", table(&report));
 }
 
 #[test]

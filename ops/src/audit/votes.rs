@@ -16,7 +16,7 @@ use fairpost_proto::misconduct::{Act, Voted};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Vote;
 
-use super::log::Step;
+use super::log_reader::AuditedEntry;
 
 /// Of how many votes in each log, at least, the roots are kept to be compared: about a kilobyte each.
 const ROOTS: usize = 8192;
@@ -68,7 +68,7 @@ impl<'t> Votes<'t> {
     }
 
     /// Takes the votes of logs that have the same entry, which may stand behind a parting. Gives what convicts somebody.
-    pub(super) fn take(&mut self, group: &[(&str, &Step)], parted: bool) -> Vec<Act> {
+    pub(super) fn take(&mut self, group: &[(&str, &AuditedEntry)], parted: bool) -> Vec<Act> {
         let Some((_, first)) = group.first() else { return Vec::new() };
         // Most logs have the same votes.
         let mut ballots = BTreeMap::new();

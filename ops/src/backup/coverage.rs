@@ -5,7 +5,7 @@ use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::leaf::Round;
 
 use super::Error;
-use super::parts::Part;
+use super::segments::LogSegment;
 
 const TOKEN: u8 = 1;
 const VOTES: u8 = 2;
@@ -15,7 +15,7 @@ const LATE: Span = Span::from_seconds(86_400);
 
 /// A byte for each leaf from some index on.
 #[derive(Clone)]
-pub(super) struct Coverage {
+pub(super) struct LeafCoverage {
     from: u64,
     leaves: Vec<u8>,
     /// Index of the first leaf that is not older than [`LATE`].
@@ -24,13 +24,13 @@ pub(super) struct Coverage {
     now: Timestamp,
 }
 
-impl Coverage {
+impl LeafCoverage {
     pub(super) const fn new(from: u64, quorum: usize, now: Timestamp) -> Self {
         Self { from, leaves: Vec::new(), recent: None, quorum, now }
     }
 
     /// Reads a part, unless leaves are missing before it. Returns whether it adds anything.
-    pub(super) fn add(&mut self, part: &Part) -> Result<bool, Error> {
+    pub(super) fn add(&mut self, part: &LogSegment) -> Result<bool, Error> {
         if part.from() > self.size() {
             return Ok(false);
         }

@@ -7,19 +7,18 @@ use std::path::{Path, PathBuf};
 
 use fairpost_proto::view::Member;
 
-use super::coverage::Coverage;
-use super::parts::{Part, file_name, name, parts};
-use super::summary::Amount;
+use super::coverage::LeafCoverage;
+use super::segments::{LogSegment, file_name, name, parts};
+use super::summary::EpochSize;
 use super::{Error, records};
 use crate::cluster::Cluster;
 use crate::evidence::Error::{Lacks, Other, Unreached};
-use crate::evidence::{self, Extent, Options, Progress, export_from};
+use crate::evidence::{self, EpochExtent, Options, Progress, export_from};
 use crate::operator::now;
 
 /// A file that was added.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewFile {
-    /// The file.
     pub path: PathBuf,
     /// Its size in bytes.
     pub bytes: u64,
@@ -36,10 +35,10 @@ pub(super) struct EpochFiles<'a> {
     progress: Progress<'a>,
     pub(super) epoch: u32,
     quorum: usize,
-    parts: Vec<Part>,
+    parts: Vec<LogSegment>,
     records: Vec<PathBuf>,
     /// Of all parts, once they have been read.
-    coverage: Option<Coverage>,
+    coverage: Option<LeafCoverage>,
     pub(super) new: Vec<NewFile>,
 }
 
@@ -67,12 +66,12 @@ impl<'a> EpochFiles<'a> {
         self.parts.iter().map(|part| part.header.size).max()
     }
 
-    pub(super) fn extent(&self, final_size: Option<u64>) -> Result<Extent, Error> {
+    pub(super) fn extent(&self, final_size: Option<u64>) -> Result<EpochExtent, Error> {
         let mut replaces_log = false;
         for path in &self.records {
             replaces_log |= records::Reader::open(path)?.header.replaces_log;
         }
-        Ok(Extent { size: self.size(), replaces_log, final_size })
+        Ok(EpochExtent { size: self.size(), replaces_log, final_size })
     }
 
     /// The files, with their sizes.
@@ -82,12 +81,12 @@ impl<'a> EpochFiles<'a> {
     }
 
     /// Reads the files, to say what they have.
-    pub(super) fn count(&mut self) -> Result<Amount, Error> {
+    pub(super) fn count(&mut self) -> Result<EpochSize, Error> {
         let has_log = !self.parts.is_empty();
         let coverage = self.coverage()?;
         let (log_size, (verdicts, proofs)) =
             (has_log.then_some(coverage.size()), coverage.verdicts_and_proofs());
-        let mut amount = Amount { log_size, verdicts, proofs, ..Amount::default() };
+        let mut amount = EpochSize { log_size, verdicts, proofs, ..EpochSize::default() };
         for path in &self.records {
             let (records, proofs) = count_records(path)?;
             (amount.records, amount.record_proofs) =
@@ -96,11 +95,11 @@ impl<'a> EpochFiles<'a> {
         Ok(amount)
     }
 
-    fn coverage(&mut self) -> Result<&Coverage, Error> {
+    fn coverage(&mut self) -> Result<&LeafCoverage, Error> {
         let coverage = match self.coverage.take() {
             Some(coverage) => coverage,
             None => {
-                let mut coverage = Coverage::new(0, self.quorum, now());
+                let mut coverage = LeafCoverage::new(0, self.quorum, now());
                 self.parts.iter().try_for_each(|part| coverage.add(part).map(drop))?;
                 coverage
             }
@@ -112,7 +111,7 @@ impl<'a> EpochFiles<'a> {
     /// first of these members that answers.
     pub(super) async fn continue_log(&mut self, members: &[&Member]) -> Result<(), Error> {
         let last = self.parts.iter().max_by_key(|part| part.header.size);
-        let mut coverage = Coverage::new(last.map_or(0, Part::from), self.quorum, now());
+        let mut coverage = LeafCoverage::new(last.map_or(0, LogSegment::from), self.quorum, now());
         last.map(|last| coverage.add(last)).transpose()?;
         let (node, part) = self.download(members, coverage.first_recent_lacking()).await?;
         if coverage.add(&part)? || self.parts.is_empty() {
@@ -167,7 +166,7 @@ impl<'a> EpochFiles<'a> {
     }
 
     /// Downloads the log from the entry with this leaf on, or resumes that. Returns who gave it.
-    async fn download(&self, members: &[&Member], from: u64) -> Result<(String, Part), Error> {
+    async fn download(&self, members: &[&Member], from: u64) -> Result<(String, LogSegment), Error> {
         let next = self.next()?;
         let options =
             Options { node: None, epoch: Some(self.epoch), out: Some(next.clone()), from, room: None };
@@ -181,7 +180,7 @@ impl<'a> EpochFiles<'a> {
             }
             exported => exported?,
         };
-        let part = Part::read(&next)?;
+        let part = LogSegment::read(&next)?;
         if part.from() > from || !self.leads_to(&part)? {
             remove(&next)?;
             let path = self.parts.last().map_or(self.folder, |last| &last.path).to_owned();
@@ -191,7 +190,7 @@ impl<'a> EpochFiles<'a> {
     }
 
     /// Whether some part has the log from which `new` continues.
-    fn leads_to(&self, new: &Part) -> Result<bool, Error> {
+    fn leads_to(&self, new: &LogSegment) -> Result<bool, Error> {
         let from = new.from();
         for part in self.parts.iter().rev().filter(|part| (part.from()..=part.header.size).contains(&from)) {
             let mut reader = part.open()?;
@@ -206,16 +205,16 @@ impl<'a> EpochFiles<'a> {
         Ok(from == 0)
     }
 
-    fn add_part(&mut self, node: String, part: Part) -> Result<(), Error> {
+    fn add_part(&mut self, node: String, part: LogSegment) -> Result<(), Error> {
         let leaves = part.header.size.saturating_sub(self.size().unwrap_or_default());
-        let is_empty = |known: &Part| (known.from(), known.header.size) == (part.from(), part.from());
+        let is_empty = |known: &LogSegment| (known.from(), known.header.size) == (part.from(), part.from());
         let path = match self.parts.iter().position(is_empty) {
             Some(empty) => self.parts.remove(empty).path,
             None => self.unused(&name(self.epoch, part.from())),
         };
         self.add(&part.path, &path, node, Some(leaves))?;
-        self.parts.push(Part { path, ..part });
-        self.parts.sort_by_key(Part::order);
+        self.parts.push(LogSegment { path, ..part });
+        self.parts.sort_by_key(LogSegment::order);
         Ok(())
     }
 

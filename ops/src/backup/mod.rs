@@ -22,15 +22,15 @@
 //! - A truncated part, or one from a different log, does not count as part of the backup ([`verify`](verify()); test
 //!   `a_backup_grows_by_what_is_new`).
 //! - A new backup has all epochs, or reports the missing ones (`a_new_backup_has_all_epochs`, `lost_epochs_are_named`).
-//! - Saving only adds files. An interrupted save resumes on the next run ([`Saver`]).
+//! - Saving only adds files. An interrupted save resumes on the next run ([`BackupWriter`]).
 
 mod coverage;
 mod download;
-mod parts;
 pub(crate) mod records;
+mod render;
 mod restore;
 mod save;
-mod show;
+mod segments;
 mod summary;
 mod verify;
 
@@ -44,46 +44,28 @@ use fairpost_proto::ids::ClusterId;
 use crate::{evidence, settings};
 
 pub use download::NewFile;
-pub use parts::{Part, parts};
+pub use render::{listed, saved_lines, table};
 pub(crate) use restore::take_folder;
-pub use restore::{Restored, restore};
-pub use save::{Saved, Saver};
-pub use show::{listed, saved_lines, table};
-pub use verify::{Epoch, Report, Verified, verify};
+pub use restore::{RestoreSummary, restore};
+pub use save::{BackupWriter, SavedEpoch};
+pub use segments::{LogSegment, parts};
+pub use verify::{Epoch, Report, VerifiedFile, verify};
 
 /// Why a backup is not made or used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// A part does not begin as one.
     #[error("{path}: {source}")]
-    Part {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: evidence_log::Error,
-    },
+    Part { path: PathBuf, source: evidence_log::Error },
     /// A file of verdict records is damaged.
     #[error("{path}: {problem}")]
-    Records {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        problem: String,
-    },
+    Records { path: PathBuf, problem: String },
     /// The folder has no part.
     #[error("{path} contains no backup: create one with `fairpostctl backup save`")]
-    Empty {
-        /// The folder.
-        path: PathBuf,
-    },
+    Empty { path: PathBuf },
     /// The folder's trust file can't be read.
     #[error(transparent)]
     Trust(#[from] settings::Error),

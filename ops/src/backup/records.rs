@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::Error;
 pub(crate) use fetch::fetch;
-pub(crate) use verify::{Verified, verify};
+pub(crate) use verify::{VerifiedRecords, verify};
 
 const TAG: &str = "fairpost/verdict-file/v1";
 pub(crate) const EXTENSION: &str = "verdicts";
@@ -24,7 +24,6 @@ pub(crate) const EXTENSION: &str = "verdicts";
 /// What a file is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
-    /// The cluster.
     pub(crate) cluster: ClusterId,
     /// The epoch that decided the verdicts.
     pub(crate) epoch: u32,

@@ -14,10 +14,10 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 
-use super::parts::{Part, TRUST, parts};
+use super::segments::{LogSegment, TRUST, parts};
 use super::{Error, records, verify};
 use crate::evidence::Progress;
-use crate::{lineage, settings};
+use crate::{local_epochs, settings};
 
 /// How many entries, leaves or records are written at once, about.
 const BATCH: usize = 1024;
@@ -26,7 +26,7 @@ const MAX_SKIPPED: usize = 100_000;
 
 /// What was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Restored {
+pub struct RestoreSummary {
     /// For how many exchanges of these epochs the member has a verdict now.
     pub exchanges: u64,
     /// How many leaves had no token when they were saved.
@@ -41,9 +41,9 @@ pub struct Restored {
 /// # Errors
 ///
 /// If the backup is not valid, has nothing from before the member's epoch, or the member's data can't be written.
-pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<Restored, Error> {
+pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<RestoreSummary, Error> {
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
-    let (first, newest) = (load(config)?, load(&lineage::newest(config)?)?);
+    let (first, newest) = (load(config)?, load(&local_epochs::newest(config)?)?);
     let (trust, epoch) = own_epoch(&newest)?;
     // It may have epochs that this member has not heard of.
     let saved = settings::read_trust(&folder.join(TRUST)).ok();
@@ -61,7 +61,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     }
     let _stopped = take_folder(&newest, &trust)?;
     let history = History::open(&first.data, &Memory::default())?;
-    let (mut restored, mut epochs) = (Restored { exchanges: 0, open: 0, bytes: 0 }, BTreeMap::new());
+    let (mut restored, mut epochs) = (RestoreSummary { exchanges: 0, open: 0, bytes: 0 }, BTreeMap::new());
     for (view, part) in &parts {
         restored.open += put_part(&history, view, part)?;
         restored.bytes += part.bytes;
@@ -118,7 +118,7 @@ fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
 }
 
 /// Returns how many of its leaves have no token.
-fn put_part(history: &History, view: &View, part: &Part) -> Result<u64, Error> {
+fn put_part(history: &History, view: &View, part: &LogSegment) -> Result<u64, Error> {
     let (mut reader, append) = (part.open()?, Append::From(&part.header.node));
     put_skipped(history, view, part)?;
     let (mut entries, mut size, mut open) = (Vec::<LoggedEntry>::new(), 0, 0);
@@ -143,7 +143,7 @@ fn put_part(history: &History, view: &View, part: &Part) -> Result<u64, Error> {
 
 /// A part begins with the entry of its first leaf, so entries that decided nothing may be missing before it. Without
 /// them it would not continue the stored log.
-fn put_skipped(history: &History, view: &View, part: &Part) -> Result<(), Error> {
+fn put_skipped(history: &History, view: &View, part: &LogSegment) -> Result<(), Error> {
     let (epoch, state) = (view.epoch(), history.state(view.epoch()));
     let (log_size, log_root) = (part.from(), part.header.log.root());
     if (state.log_size, state.log_root()) != (log_size, log_root) {
@@ -196,7 +196,7 @@ mod tests {
             if until != 2 {
                 let path = folder.path().join("part");
                 fs::write(&path, writer.finish().unwrap()).unwrap();
-                put_part(&history, trust.view(), &Part::read(&path).unwrap()).unwrap();
+                put_part(&history, trust.view(), &LogSegment::read(&path).unwrap()).unwrap();
             }
         }
         assert_eq!((history.state(0).log_size, history.state(0).records), (6, 0));

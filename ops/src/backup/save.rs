@@ -9,15 +9,15 @@ use fairpost_proto::view::Member;
 
 use super::Error;
 use super::download::{EpochFiles, NewFile};
-use super::parts::{TRUST, check_cluster};
-use super::summary::{Amount, Summary};
+use super::segments::{TRUST, check_cluster};
+use super::summary::{EpochSize, Summary};
 use crate::cluster::Cluster;
-use crate::evidence::{self, Gap, Holders, Progress, is_archived, keep_trust};
+use crate::evidence::{self, EpochReplicas, IncompleteEpoch, Progress, is_archived, keep_trust};
 use crate::member::find;
 
 /// What was saved of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Saved {
+pub struct SavedEpoch {
     /// How many leaves the backup has of it.
     pub size: u64,
     /// How many verdict records.
@@ -25,20 +25,20 @@ pub struct Saved {
     /// The files that this run has added.
     pub new: Vec<NewFile>,
     /// What is still missing of it.
-    pub gap: Option<Gap>,
+    pub gap: Option<IncompleteEpoch>,
 }
 
 /// One run of `backup save`.
-pub struct Saver<'a> {
+pub struct BackupWriter<'a> {
     cluster: &'a Cluster,
     folder: &'a Path,
     /// The server to use for every epoch that it has.
     node: Option<&'a str>,
-    holders: Holders<'a>,
+    holders: EpochReplicas<'a>,
     _lock: File,
 }
 
-impl<'a> Saver<'a> {
+impl<'a> BackupWriter<'a> {
     /// Opens or creates the directory, and asks the members what they hold.
     ///
     /// # Errors
@@ -47,7 +47,7 @@ impl<'a> Saver<'a> {
     pub async fn open(cluster: &'a Cluster, folder: &'a Path, node: Option<&'a str>) -> Result<Self, Error> {
         let io = |source| Error::Io { path: folder.to_owned(), source };
         check_cluster(&folder.join(TRUST), &cluster.trust)?;
-        let holders = Holders::ask(cluster).await.map_err(evidence::Error::from)?;
+        let holders = EpochReplicas::ask(cluster).await.map_err(evidence::Error::from)?;
         // What persons signed is in it.
         DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io)?;
         let lock = File::open(folder).map_err(io)?;
@@ -65,7 +65,7 @@ impl<'a> Saver<'a> {
     ///
     /// If the directory can't be read or written, or no server gives the newest epoch. Of a past epoch that can't be
     /// had the result says so.
-    pub async fn save(&self, epoch: u32, progress: Progress<'_>) -> Result<Saved, Error> {
+    pub async fn save(&self, epoch: u32, progress: Progress<'_>) -> Result<SavedEpoch, Error> {
         let mut files = EpochFiles::open(self.cluster, self.folder, epoch, progress)?;
         let view = self.cluster.view();
         if epoch == view.epoch() {
@@ -74,7 +74,7 @@ impl<'a> Saver<'a> {
                 None => view.members().iter().collect(),
             };
             files.continue_log(&members).await?;
-            return Ok(Saved {
+            return Ok(SavedEpoch {
                 size: files.size().unwrap_or_default(),
                 records: 0,
                 new: files.new,
@@ -91,7 +91,7 @@ impl<'a> Saver<'a> {
         if !is_reached {
             gap = self.explain(gap, &files, problems)?;
         }
-        Ok(Saved {
+        Ok(SavedEpoch {
             size: files.size().unwrap_or_default(),
             records: summary.saved.records,
             new: files.new,
@@ -143,7 +143,7 @@ impl<'a> Saver<'a> {
         member: &Member,
         holding: &Holding,
     ) -> Result<(), Error> {
-        let offer = Amount::of(holding);
+        let offer = EpochSize::of(holding);
         // A member may count in another way, or lie: it is asked once for each number that it gives.
         let is_new = summary.fetched.get(&member.name) != Some(&offer);
         let mut has_asked = false;
@@ -195,10 +195,10 @@ impl<'a> Saver<'a> {
     /// member has more.
     fn explain(
         &self,
-        gap: Option<Gap>,
+        gap: Option<IncompleteEpoch>,
         files: &EpochFiles<'_>,
         mut problems: Vec<String>,
-    ) -> Result<Option<Gap>, Error> {
+    ) -> Result<Option<IncompleteEpoch>, Error> {
         let epoch = files.epoch;
         problems
             .extend(self.holders.silent().map(|(node, reason)| format!("{node} does not answer: {reason}")));
@@ -213,7 +213,7 @@ impl<'a> Saver<'a> {
         let lacks =
             gap.map(|gap| gap.reason).or_else(|| is_held.then(|| "the epoch may be incomplete".to_owned()));
         let details = if problems.is_empty() { problems } else { format!(" ({problems})") };
-        Ok(lacks.map(|lacks| Gap {
+        Ok(lacks.map(|lacks| IncompleteEpoch {
             epoch,
             reason: format!("{lacks}, and no server has a complete copy{details}"),
         }))

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 
-/// How much a copy of an epoch has.
+/// The size of a copy of an epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Amount {
+pub(super) struct EpochSize {
     /// None without a log.
     pub(super) log_size: Option<u64>,
     /// Exchanges with a token in the log.
@@ -26,7 +26,7 @@ pub(super) struct Amount {
     pub(super) record_proofs: u64,
 }
 
-impl Amount {
+impl EpochSize {
     /// What a member has at least: it does not say how its proofs are divided between log and records.
     pub(super) fn of(holding: &Holding) -> Self {
         let verdicts = holding.verdicts.saturating_sub(holding.records);
@@ -58,9 +58,9 @@ pub(super) struct Summary {
     /// The files that were counted, with their sizes in bytes.
     pub(super) files: BTreeMap<String, u64>,
     /// What they have.
-    pub(super) saved: Amount,
+    pub(super) saved: EpochSize,
     /// What members said that they had when they were last downloaded from.
-    pub(super) fetched: BTreeMap<String, Amount>,
+    pub(super) fetched: BTreeMap<String, EpochSize>,
 }
 
 fn path(folder: &Path, epoch: u32) -> PathBuf {

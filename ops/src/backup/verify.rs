@@ -8,10 +8,10 @@ use fairpost_proto::merkle::Frontier;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
-use super::parts::{Part, file_name, parts};
+use super::segments::{LogSegment, file_name, parts};
 use super::summary::Summary;
 use super::{Error, records};
-use crate::evidence::{self, Extent, Gap, Limits, Progress};
+use crate::evidence::{self, EpochExtent, IncompleteEpoch, Limits, Progress};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -30,13 +30,12 @@ pub struct Report {
     /// The epochs of which it has anything.
     pub epochs: Vec<Epoch>,
     /// The epochs that are missing, or end early.
-    pub incomplete_epochs: Vec<Gap>,
+    pub incomplete_epochs: Vec<IncompleteEpoch>,
 }
 
 /// What there is of one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Epoch {
-    /// The epoch.
     pub epoch: u32,
     /// How many leaves of its log there are, from the first on.
     pub size: u64,
@@ -45,12 +44,12 @@ pub struct Epoch {
     /// How many verdict records there are beside the log.
     pub records: u64,
     /// The parts of the log, and the files of records.
-    pub parts: Vec<Verified>,
+    pub parts: Vec<VerifiedFile>,
 }
 
-/// A file.
+/// The result of verifying one file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Verified {
+pub struct VerifiedFile {
     /// The file's name.
     pub file: String,
     /// The server whose log it is; empty for verdict records.
@@ -85,7 +84,7 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
     );
     let (mut epochs, mut gaps) = (Vec::new(), Vec::new());
     for number in numbers {
-        let parts: Vec<&Part> = parts.iter().filter(|part| part.header.epoch == number).collect();
+        let parts: Vec<&LogSegment> = parts.iter().filter(|part| part.header.epoch == number).collect();
         let mut epoch = Epoch { epoch: number, ..Epoch::default() };
         verify_log(&mut epoch, &parts, trust, progress)?;
         let mut replaces_log = false;
@@ -94,10 +93,10 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
         }
         let summary = Summary::read(folder, number);
         let size = (!parts.is_empty()).then_some(epoch.size);
-        let gap = Extent { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
+        let gap = EpochExtent { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
         gaps.extend(gap.or_else(|| {
             let (found, saved) = (epoch.records, summary.saved.records);
-            (found < saved).then(|| Gap {
+            (found < saved).then(|| IncompleteEpoch {
                 epoch: number,
                 reason: format!("the backup has only {found} of {saved} verdict records"),
             })
@@ -114,7 +113,7 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
 /// Verifies the parts of one epoch, reading each once.
 fn verify_log(
     epoch: &mut Epoch,
-    parts: &[&Part],
+    parts: &[&LogSegment],
     trust: &Trust,
     progress: Progress<'_>,
 ) -> Result<(), Error> {
@@ -150,7 +149,7 @@ fn verify_log(
             (epoch.size, epoch.time, longest) = (size, time.or(epoch.time.take()), Some(file.clone()));
         }
         let node = part.header.node.clone();
-        epoch.parts.push(Verified { file, node, from, size, records: None, bytes: part.bytes, problem });
+        epoch.parts.push(VerifiedFile { file, node, from, size, records: None, bytes: part.bytes, problem });
     }
     Ok(())
 }
@@ -164,11 +163,17 @@ fn verify_records(
 ) -> Result<bool, Error> {
     let bytes = fs::metadata(path).map_err(|source| Error::Io { path: path.to_owned(), source })?.len();
     let (file, mut done) = (file_name(path), 0);
-    let records::Verified { records, replaces_log, problem } = records::verify(path, trust, |_| {
+    let records::VerifiedRecords { records, replaces_log, problem } = records::verify(path, trust, |_| {
         done += 1;
         progress(&file, done, 0);
     })?;
     epoch.records = epoch.records.max(records);
-    epoch.parts.push(Verified { file, records: Some(records), bytes, problem, ..Verified::default() });
+    epoch.parts.push(VerifiedFile {
+        file,
+        records: Some(records),
+        bytes,
+        problem,
+        ..VerifiedFile::default()
+    });
     Ok(replaces_log)
 }

@@ -21,8 +21,8 @@ use futures::future::try_join_all;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::people::People;
-use super::prepare::{Prepared, random};
+use super::prepare::{PreparedExchange, random};
+use super::users::TestUsers;
 use crate::operator;
 
 /// How long one call may take.
@@ -38,7 +38,6 @@ pub enum Error {
     /// A member's address is none.
     #[error("the address of member {member}: {source}")]
     Address {
-        /// The member.
         member: String,
         /// What is wrong with its address.
         source: TargetError,
@@ -52,7 +51,6 @@ pub enum Error {
     /// A node refused what it should have taken, or never took it.
     #[error("{node} did not {method} exchange {exchange}: {problem}")]
     Call {
-        /// The node.
         node: String,
         /// What it was asked for.
         method: Method,
@@ -64,7 +62,7 @@ pub enum Error {
 }
 
 /// An exchange that was answered.
-pub(super) struct Done {
+pub(super) struct CompletedExchange {
     /// Its place among the exchanges that were prepared.
     pub(super) place: usize,
     /// When the last answer was there.
@@ -77,7 +75,7 @@ pub(super) struct Done {
     pub(super) token: Vec<u8>,
 }
 
-impl Done {
+impl CompletedExchange {
     /// The token has come just now.
     fn new(place: usize, started: Instant, token: Vec<u8>) -> Self {
         let at = Instant::now();
@@ -91,14 +89,14 @@ struct Node {
 }
 
 /// The nodes, and connections to each.
-pub(super) struct Nodes {
+pub(super) struct ServerConnections {
     cluster: ClusterId,
     nodes: Vec<Node>,
 }
 
 /// Exchanges to be taken, each once, and when to stop.
-pub(super) struct Work<'a> {
-    exchanges: &'a [Prepared],
+pub(super) struct WorkQueue<'a> {
+    exchanges: &'a [PreparedExchange],
     next: Cell<usize>,
     /// Calls that were made again.
     pub(super) again: Cell<u64>,
@@ -109,8 +107,8 @@ pub(super) struct Work<'a> {
     stop: tokio::sync::watch::Sender<bool>,
 }
 
-impl<'a> Work<'a> {
-    pub(super) fn new(exchanges: &'a [Prepared]) -> Self {
+impl<'a> WorkQueue<'a> {
+    pub(super) fn new(exchanges: &'a [PreparedExchange]) -> Self {
         Self {
             exchanges,
             next: Cell::new(0),
@@ -132,7 +130,7 @@ impl<'a> Work<'a> {
         let _ = self.stop.subscribe().wait_for(|stop| *stop).await;
     }
 
-    fn take(&self) -> Option<(usize, &'a Prepared)> {
+    fn take(&self) -> Option<(usize, &'a PreparedExchange)> {
         if *self.stop.borrow() {
             return None;
         }
@@ -145,7 +143,7 @@ impl<'a> Work<'a> {
     }
 }
 
-impl Nodes {
+impl ServerConnections {
     /// So many connections to each member; they are made when they are first used. Must be called in a Tokio runtime.
     pub(super) fn new(view: &View, connections: usize) -> Result<Self, Error> {
         let nodes = view.members().iter().map(|member| {
@@ -166,22 +164,22 @@ impl Nodes {
     /// Runs so many clients until the work is stopped or done; gives what they have done, in no order.
     pub(super) async fn run(
         &self,
-        people: &People,
-        work: &Work<'_>,
+        people: &TestUsers,
+        work: &WorkQueue<'_>,
         clients: usize,
         proof: bool,
-    ) -> Result<Vec<Done>, Error> {
+    ) -> Result<Vec<CompletedExchange>, Error> {
         let done = try_join_all((0..clients).map(|client| self.client(people, work, client, proof))).await?;
         Ok(done.into_iter().flatten().collect())
     }
 
     async fn client(
         &self,
-        people: &People,
-        work: &Work<'_>,
+        people: &TestUsers,
+        work: &WorkQueue<'_>,
         client: usize,
         proof: bool,
-    ) -> Result<Vec<Done>, Error> {
+    ) -> Result<Vec<CompletedExchange>, Error> {
         let mut all = Vec::new();
         // Each client goes round the nodes, and they do not all begin with the same.
         let mut turn = client;
@@ -189,7 +187,7 @@ impl Nodes {
             let Some((sender, recipient)) = people.pair(exchange.number) else { break };
             let started = Instant::now();
             let token = self.redeem(work, recipient, exchange, &mut turn).await?;
-            let mut done = Done::new(place, started, token);
+            let mut done = CompletedExchange::new(place, started, token);
             if proof {
                 self.prove(work, sender, exchange, &mut done, &mut turn).await?;
             }
@@ -202,10 +200,10 @@ impl Nodes {
     /// Fetches the proof of an exchange that was redeemed.
     async fn prove(
         &self,
-        work: &Work<'_>,
+        work: &WorkQueue<'_>,
         sender: &Identity,
-        exchange: &Prepared,
-        done: &mut Done,
+        exchange: &PreparedExchange,
+        done: &mut CompletedExchange,
         turn: &mut usize,
     ) -> Result<(), Error> {
         if self.proof(work, sender, exchange, turn).await?.token != done.token {
@@ -219,9 +217,9 @@ impl Nodes {
     /// The recipient hands in the receipt; gives the token.
     async fn redeem(
         &self,
-        work: &Work<'_>,
+        work: &WorkQueue<'_>,
         recipient: &Identity,
-        exchange: &Prepared,
+        exchange: &PreparedExchange,
         turn: &mut usize,
     ) -> Result<Vec<u8>, Error> {
         let ask = async |mut client: ExchangeClient<Channel>, request| client.redeem(request).await;
@@ -231,7 +229,7 @@ impl Nodes {
         self.token(*turn, exchange, answer)
     }
 
-    fn token(&self, turn: usize, exchange: &Prepared, answer: Outcome) -> Result<Vec<u8>, Error> {
+    fn token(&self, turn: usize, exchange: &PreparedExchange, answer: Outcome) -> Result<Vec<u8>, Error> {
         match answer.state() {
             State::Released => Ok(answer.token),
             other => Err(self.fault(
@@ -246,9 +244,9 @@ impl Nodes {
     /// The sender asks the same node for all parts of the proof.
     pub(super) async fn proof(
         &self,
-        work: &Work<'_>,
+        work: &WorkQueue<'_>,
         sender: &Identity,
-        exchange: &Prepared,
+        exchange: &PreparedExchange,
         turn: &mut usize,
     ) -> Result<ProofParts, Error> {
         let ask = async |mut client: ExchangeClient<Channel>, request| client.get_proof(request).await;
@@ -262,9 +260,9 @@ impl Nodes {
     )]
     async fn call<T>(
         &self,
-        work: &Work<'_>,
+        work: &WorkQueue<'_>,
         signer: &Identity,
-        exchange: &Prepared,
+        exchange: &PreparedExchange,
         method: Method,
         body: Digest,
         evidence: &[u8],
@@ -295,7 +293,7 @@ impl Nodes {
     fn request(
         &self,
         signer: &Identity,
-        exchange: &Prepared,
+        exchange: &PreparedExchange,
         method: Method,
         body: Digest,
         evidence: &[u8],
@@ -323,7 +321,7 @@ impl Nodes {
         node.clients.get(turn / self.nodes.len().max(1) % node.clients.len().max(1)).cloned()
     }
 
-    fn fault(&self, turn: usize, method: Method, exchange: &Prepared, problem: String) -> Error {
+    fn fault(&self, turn: usize, method: Method, exchange: &PreparedExchange, problem: String) -> Error {
         let node = self.node(turn).map(|node| node.name.clone()).unwrap_or_default();
         Error::Call { node, method, exchange: exchange.exchange, problem }
     }

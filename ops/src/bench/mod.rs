@@ -6,7 +6,7 @@
 //! same server. Everything that can be signed in advance is. `clients` exchanges run concurrently, each in a closed
 //! loop and round-robin over the servers. With a `rate`, receipts arrive in an open loop instead.
 //!
-//! 1. Prepare some exchanges, and measure the individual operations and the disk (`bound`).
+//! 1. Prepare some exchanges, and measure the individual operations and the disk (`crypto_bound`).
 //! 2. Run the load. After the warm-up, count the exchanges that complete within the requested time.
 //! 3. If the prepared exchanges run out, estimate from their rate how many are needed, prepare those, and run again.
 //! 4. Measure the individual operations and the disk again.
@@ -19,18 +19,18 @@
 //! - For the bound and CPU times: all servers are on this machine, or on similar ones.
 //! - For the CPU use of other processes: all servers are on this machine.
 
-mod bound;
-mod check;
+mod aggregate;
+mod cpu_usage;
+mod crypto_bound;
 mod disk;
 mod load;
-mod machine;
-mod numbers;
-mod people;
+mod percentiles;
 mod prepare;
+mod render;
 pub mod report;
-mod show;
-mod sum;
-mod watch;
+mod sampler;
+mod users;
+mod verify;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -39,17 +39,17 @@ use std::time::{Duration, Instant};
 use fairpost_node::host::usage;
 use fairpost_proto::trust::Trust;
 
-use crate::cluster::{Cluster, Stranger};
+use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::operator;
 use crate::status;
-use load::{Done, Nodes, Work};
-pub use numbers::latency;
-use people::People;
-use prepare::Prepared;
+use aggregate::{RunMeasurements, TimedResults};
+use load::{CompletedExchange, ServerConnections, WorkQueue};
+pub use percentiles::latency;
+use prepare::PreparedExchange;
+pub use render::table;
 pub use report::Report;
-pub use show::table;
-use sum::{Clock, Seen};
-use watch::Watch;
+use sampler::MetricsSampler;
+use users::TestUsers;
 
 /// How many exchanges are prepared at first, at least, and for each client.
 const FIRST: (usize, usize) = (100, 4);
@@ -71,11 +71,10 @@ const FRAMING: usize = 512;
 pub enum Error {
     /// The members refuse the operator's key.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
     /// A member is not there.
     #[error("{name} is unreachable: {problem}; the benchmark requires all members")]
     Unreached {
-        /// The member.
         name: String,
         /// What was found instead.
         problem: String,
@@ -83,14 +82,13 @@ pub enum Error {
     /// A member is not ready.
     #[error("{name} is not ready: {problem}; the benchmark requires all members")]
     NotReady {
-        /// The member.
         name: String,
         /// Why not, in its own words.
         problem: String,
     },
     /// No people can be certified.
     #[error(transparent)]
-    People(#[from] people::Error),
+    People(#[from] users::Error),
     /// No exchange can be prepared.
     #[error(transparent)]
     Prepare(#[from] prepare::Error),
@@ -99,16 +97,16 @@ pub enum Error {
     Load(#[from] load::Error),
     /// A node did not tell how it is.
     #[error(transparent)]
-    Watch(#[from] watch::Error),
+    Watch(#[from] sampler::Error),
     /// The operations can't be measured.
     #[error("measuring the cryptography: {0}")]
-    Bound(#[from] bound::Error),
+    Bound(#[from] crypto_bound::Error),
     /// The disk can't be measured.
     #[error(transparent)]
     Disk(#[from] disk::Error),
     /// What the nodes gave does not hold.
     #[error("a response from the cluster failed verification: {0}")]
-    Check(#[from] check::Error),
+    Check(#[from] verify::Error),
     /// Nothing was measured.
     #[error("no exchange was answered within {0:?}; give it more time")]
     Nothing(Duration),
@@ -125,7 +123,7 @@ pub struct Options {
     /// So many exchanges are offered a second, in place of `clients`.
     pub rate: Option<u32>,
     /// For how long, or how many exchanges.
-    pub until: Until,
+    pub until: StopCondition,
     /// How long the load runs before the clock starts.
     pub warm_up: Duration,
     /// How many senders, and how many recipients.
@@ -140,9 +138,9 @@ pub struct Options {
     pub disk: Option<PathBuf>,
 }
 
-/// When the clock stops.
+/// When the measurement ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Until {
+pub enum StopCondition {
     /// After this time.
     Elapsed(Duration),
     /// When so many exchanges are answered; so many run before them to warm up as are prepared at first.
@@ -157,7 +155,7 @@ pub fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<R
     // One thread: the clients cost least so.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::Runtime(error.to_string()))?;
-    let report = runtime.block_on(Bench::start(options, cluster, progress)?.report());
+    let report = runtime.block_on(CryptoBenchmark::start(options, cluster, progress)?.report());
     // A name may still be looked up: nobody waits for that.
     runtime.shutdown_background();
     report
@@ -165,41 +163,41 @@ pub fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<R
 
 /// What became of exchanges that were prepared.
 struct Run {
-    exchanges: Vec<Prepared>,
-    done: Vec<Done>,
+    exchanges: Vec<PreparedExchange>,
+    done: Vec<CompletedExchange>,
     /// How many calls were made again.
     again: u64,
     /// When exchanges of an open loop failed, and whether they were shed.
     lost: Vec<(Instant, bool)>,
     began: Instant,
-    clock: Clock,
+    clock: TimedResults,
 }
 
 /// A bench that is set up.
-struct Bench<'a> {
+struct CryptoBenchmark<'a> {
     options: &'a Options,
     cluster: &'a Cluster,
     trust: Arc<Trust>,
-    people: Arc<People>,
+    people: Arc<TestUsers>,
     progress: Progress,
 }
 
-impl<'a> Bench<'a> {
+impl<'a> CryptoBenchmark<'a> {
     fn start(options: &'a Options, cluster: &'a Cluster, progress: Progress) -> Result<Self, Error> {
-        let people = Arc::new(People::new(&options.ca, options.people, operator::now())?);
+        let people = Arc::new(TestUsers::new(&options.ca, options.people, operator::now())?);
         Ok(Self { options, cluster, trust: Arc::new(cluster.trust.clone()), people, progress })
     }
 
     async fn report(self) -> Result<Report, Error> {
         let view = self.trust.view();
         self.all_ready().await?;
-        let watch = Watch::new(self.cluster)?;
-        let nodes = Nodes::new(view, self.options.connections)?;
+        let watch = MetricsSampler::new(self.cluster)?;
+        let nodes = ServerConnections::new(view, self.options.connections)?;
 
         let (least, each) = FIRST;
         let first = self.prepare(0, least.max(each * self.at_once())).await?;
-        let Some(example) = first.first() else { return Err(bound::Error::Nothing.into()) };
-        let mut bound = bound::Bench::new(view, &self.people, example, operator::now())?;
+        let Some(example) = first.first() else { return Err(crypto_bound::Error::Nothing.into()) };
+        let mut bound = crypto_bound::CryptoBenchmark::new(view, &self.people, example, operator::now())?;
         let record = example.nro.len() + example.nrr.len() + FRAMING;
         let mut syncs = self.measure(&mut bound, record)?;
 
@@ -217,22 +215,23 @@ impl<'a> Bench<'a> {
         let answered = runs.iter().map(|run| run.done.len()).sum();
         let again = runs.iter().map(|run| run.again).sum();
         let Some(Run { done, mut lost, clock, .. }) = runs.pop() else {
-            return Err(bound::Error::Nothing.into());
+            return Err(crypto_bound::Error::Nothing.into());
         };
-        bound.measure_tokens(sum::whole(clock.token_batch()))?;
-        let clock = Clock { stopped: self.last(&done, clock.stopped), ..clock };
-        let counted: Vec<Done> =
+        bound.measure_tokens(aggregate::whole(clock.token_batch()))?;
+        let clock = TimedResults { stopped: self.last(&done, clock.stopped), ..clock };
+        let counted: Vec<CompletedExchange> =
             done.into_iter().filter(|done| done.at >= clock.started && done.at <= clock.stopped).collect();
         if counted.is_empty() {
             return Err(Error::Nothing(clock.stopped - clock.started));
         }
-        let (sync, certificates) = (bound::median(&syncs), self.people.certificates());
+        let (sync, certificates) = (crypto_bound::median(&syncs), self.people.certificates());
         lost.retain(|(at, _)| (clock.started..=clock.stopped).contains(at));
         let shed = lost.iter().filter(|(_, was_shed)| *was_shed).count();
         let open_loop =
             self.options.rate.map(|rate| report::OpenLoop { rate, shed, failed: lost.len() - shed });
-        let seen = Seen { counted, answered, again, open_loop, clock, checked, sync, certificates };
-        Ok(sum::report(self.options, view, &seen, &bound))
+        let seen =
+            RunMeasurements { counted, answered, again, open_loop, clock, checked, sync, certificates };
+        Ok(aggregate::report(self.options, view, &seen, &bound))
     }
 
     /// How many exchanges may be under way at once. A cluster under an open loop sheds what it can't serve in a second.
@@ -265,7 +264,7 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    async fn prepare(&self, first: usize, count: usize) -> Result<Vec<Prepared>, Error> {
+    async fn prepare(&self, first: usize, count: usize) -> Result<Vec<PreparedExchange>, Error> {
         let (people, trust, progress) =
             (Arc::clone(&self.people), Arc::clone(&self.trust), Arc::clone(&self.progress));
         // Beside the runtime, which keeps connections alive meanwhile.
@@ -282,8 +281,13 @@ impl<'a> Bench<'a> {
     }
 
     /// Has these exchanges taken, until the clock stops or they run out.
-    async fn run(&self, nodes: &Nodes, watch: &Watch, exchanges: Vec<Prepared>) -> Result<Run, Error> {
-        let (work, began) = (Work::new(&exchanges), Instant::now());
+    async fn run(
+        &self,
+        nodes: &ServerConnections,
+        watch: &MetricsSampler,
+        exchanges: Vec<PreparedExchange>,
+    ) -> Result<Run, Error> {
+        let (work, began) = (WorkQueue::new(&exchanges), Instant::now());
         let (people, clients, proof) = (&self.people, self.options.clients, self.options.proof);
         let load = async {
             Ok(match self.options.rate {
@@ -299,20 +303,24 @@ impl<'a> Bench<'a> {
     /// How many exchanges to have taken next, if this was not the run that counts.
     fn more(&self, run: &Run) -> Option<usize> {
         match self.options.until {
-            Until::Elapsed(time) if run.clock.stopped - run.clock.started < time => {
+            StopCondition::Elapsed(time) if run.clock.stopped - run.clock.started < time => {
                 let end = run.done.iter().map(|done| done.at).max().unwrap_or(run.clock.stopped);
                 let rate = run.done.len() as f64 / (end - run.began).as_secs_f64();
                 let seconds = (time + self.options.warm_up).as_secs_f64();
                 Some((rate * MARGIN * seconds) as usize + 2 * self.at_once())
             }
-            Until::Elapsed(_) => None,
+            StopCondition::Elapsed(_) => None,
             // The first ones were to warm up.
-            Until::Answered(count) => (run.exchanges.first()?.number == 0).then_some(count),
+            StopCondition::Answered(count) => (run.exchanges.first()?.number == 0).then_some(count),
         }
     }
 
     /// Measures the cryptography, and the disk if it is known.
-    fn measure(&self, bound: &mut bound::Bench<'_>, record: usize) -> Result<Vec<f64>, Error> {
+    fn measure(
+        &self,
+        bound: &mut crypto_bound::CryptoBenchmark<'_>,
+        record: usize,
+    ) -> Result<Vec<f64>, Error> {
         (self.progress)("measuring single operations", 0, 0);
         bound.measure()?;
         match &self.options.disk {
@@ -322,9 +330,9 @@ impl<'a> Bench<'a> {
     }
 
     /// Starts the clock when the load is warm, and stops it and the load.
-    async fn watch(&self, watch: &Watch, work: &Work<'_>) -> Result<Clock, Error> {
+    async fn watch(&self, watch: &MetricsSampler, work: &WorkQueue<'_>) -> Result<TimedResults, Error> {
         let length = match self.options.until {
-            Until::Elapsed(length) => {
+            StopCondition::Elapsed(length) => {
                 (self.progress)("warming up", 0, 0);
                 tokio::select! {
                     () = work.stopped() => {}
@@ -332,10 +340,10 @@ impl<'a> Bench<'a> {
                 }
                 Some(length)
             }
-            Until::Answered(_) => None,
+            StopCondition::Answered(_) => None,
         };
         let before = watch.look().await?;
-        let (cpu, ticks) = (usage::cpu(), machine::Ticks::now());
+        let (cpu, ticks) = (usage::cpu(), cpu_usage::CpuTicks::now());
         let started = match length {
             Some(_) => Instant::now(),
             None => before.iter().map(|look| look.at).min().unwrap_or_else(Instant::now),
@@ -355,38 +363,38 @@ impl<'a> Bench<'a> {
         }
         let stopped = Instant::now();
         let cpu = usage::cpu() - cpu;
-        let cores = sum::cores();
-        let busy = ticks.zip(machine::Ticks::now()).map(|(before, now)| now.busy_since(before, cores));
+        let cores = aggregate::cores();
+        let busy = ticks.zip(cpu_usage::CpuTicks::now()).map(|(before, now)| now.busy_since(before, cores));
         let after = watch.look().await?;
         work.stop();
-        Ok(Clock { started, stopped, before, after, cpu, busy, resident: usage::resident_bytes() })
+        Ok(TimedResults { started, stopped, before, after, cpu, busy, resident: usage::resident_bytes() })
     }
 
     /// When the clock stops: with the last answer, if a number of exchanges was asked for.
-    fn last(&self, done: &[Done], stopped: Instant) -> Instant {
+    fn last(&self, done: &[CompletedExchange], stopped: Instant) -> Instant {
         match self.options.until {
-            Until::Elapsed(_) => stopped,
-            Until::Answered(_) => done.iter().map(|done| done.at).max().unwrap_or(stopped),
+            StopCondition::Elapsed(_) => stopped,
+            StopCondition::Answered(_) => done.iter().map(|done| done.at).max().unwrap_or(stopped),
         }
     }
 
-    async fn check(&self, nodes: &Nodes, runs: &[Run]) -> Result<report::Checked, Error> {
-        let mut checked = report::Checked::default();
+    async fn check(&self, nodes: &ServerConnections, runs: &[Run]) -> Result<report::VerifiedCounts, Error> {
+        let mut checked = report::VerifiedCounts::default();
         for run in runs {
             (self.progress)("verifying tokens", 0, run.done.len());
-            checked.tokens += check::tokens(&self.trust, &run.exchanges, &run.done)?;
+            checked.tokens += verify::tokens(&self.trust, &run.exchanges, &run.done)?;
         }
         let Some(Run { exchanges, done, .. }) = runs.last() else { return Ok(checked) };
         let sample = done.iter().filter_map(|done| {
             let prepared = exchanges.get(done.place)?;
             Some((prepared, prepared.mail.as_deref()?))
         });
-        let work = Work::new(&[]);
+        let work = WorkQueue::new(&[]);
         for (prepared, mail) in sample.take(PROOFS) {
             (self.progress)("verifying proofs", checked.proofs, 0);
             let Some((sender, _)) = self.people.pair(prepared.number) else { continue };
             let parts = nodes.proof(&work, sender, prepared, &mut prepared.number.clone()).await?;
-            check::proof(&self.trust, prepared, mail, parts)?;
+            verify::proof(&self.trust, prepared, mail, parts)?;
             checked.proofs += 1;
         }
         Ok(checked)

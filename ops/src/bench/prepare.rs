@@ -17,7 +17,7 @@ use fairpost_proto::terms::{self, Fields, Recipient, Sender, Terms};
 use fairpost_proto::trust::Trust;
 use rand::RngCore as _;
 
-use super::people::People;
+use super::users::TestUsers;
 
 /// One exchange in so many has a real mail.
 pub(super) const SAMPLE: usize = 50;
@@ -48,8 +48,8 @@ pub enum Error {
 }
 
 /// An exchange that is ready to be redeemed.
-pub(super) struct Prepared {
-    /// Its number, by which [`People::pair`] finds who signs.
+pub(super) struct PreparedExchange {
+    /// Its number, by which [`TestUsers::pair`] finds who signs.
     pub(super) number: usize,
     pub(super) exchange: ExchangeId,
     pub(super) nro: Vec<u8>,
@@ -64,16 +64,16 @@ pub(super) struct Prepared {
 
 /// Prepares the exchanges with the numbers from `first` on, on all processors. `done` is told how many are ready.
 pub(super) fn prepare(
-    people: &People,
+    people: &TestUsers,
     trust: &Trust,
     first: usize,
     count: usize,
     now: Timestamp,
     done: &(dyn Fn(usize) + Sync),
-) -> Result<Vec<Prepared>, Error> {
+) -> Result<Vec<PreparedExchange>, Error> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let ready = AtomicUsize::new(0);
-    let work = |numbers: std::ops::Range<usize>| -> Result<Vec<Prepared>, Error> {
+    let work = |numbers: std::ops::Range<usize>| -> Result<Vec<PreparedExchange>, Error> {
         numbers
             .filter_map(|number| {
                 let made = one(people, trust, number, now).transpose()?;
@@ -95,7 +95,12 @@ pub(super) fn prepare(
 }
 
 /// None if there are no people.
-fn one(people: &People, trust: &Trust, number: usize, now: Timestamp) -> Result<Option<Prepared>, Error> {
+fn one(
+    people: &TestUsers,
+    trust: &Trust,
+    number: usize,
+    now: Timestamp,
+) -> Result<Option<PreparedExchange>, Error> {
     let Some((sender, recipient)) = people.pair(number) else { return Ok(None) };
     let rules = trust.view().parameters();
     let lifetime = LIFETIME.clamp(rules.shortest_lifetime, rules.longest_lifetime);
@@ -121,7 +126,7 @@ fn one(people: &People, trust: &Trust, number: usize, now: Timestamp) -> Result<
         (sender.sign(Nro { terms, sealed: Digest::new(random()) })?, None)
     };
     let nrr = recipient.sign(Nrr(Answer::to(&nro)))?.bytes().to_vec();
-    Ok(Some(Prepared {
+    Ok(Some(PreparedExchange {
         number,
         exchange: nro.payload().terms.exchange(),
         redeem_body: request::body_digest(nro.bytes(), Some(&nrr)),

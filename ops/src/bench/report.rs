@@ -42,11 +42,11 @@ pub struct Report {
     /// From the sender's request to the proof, as the client sees it; null without proofs.
     pub proof_latency_seconds: Option<Latency>,
     /// What the nodes measured, all together.
-    pub stages: Vec<Stage>,
+    pub stages: Vec<StageLatency>,
     /// The cryptographic bound, in its parts.
-    pub bound: Bound,
+    pub bound: CryptoBound,
     /// What a single exchange has to wait for.
-    pub unavoidable: Option<Unavoidable>,
+    pub unavoidable: Option<CriticalPath>,
     /// Each node.
     pub nodes: Vec<Node>,
     /// This process.
@@ -55,7 +55,7 @@ pub struct Report {
     /// not known.
     pub others_cpu: Option<f64>,
     /// What was looked at after the clock had stopped, and held.
-    pub checked: Checked,
+    pub checked: VerifiedCounts,
 }
 
 /// What an open loop has offered, and lost while the clock ran.
@@ -72,7 +72,6 @@ pub struct OpenLoop {
 /// What so many latencies were like, in seconds.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Latency {
-    /// The mean.
     pub mean: f64,
     /// Half of them took at most this.
     pub p50: f64,
@@ -88,7 +87,7 @@ pub struct Latency {
 
 /// One of the nodes' histograms, while the clock ran.
 #[derive(Clone, Debug, Serialize)]
-pub struct Stage {
+pub struct StageLatency {
     /// Its name in the metrics, with its labels.
     pub stage: String,
     /// How often it happened.
@@ -103,19 +102,17 @@ pub struct Stage {
 
 /// The cryptographic bound, in its parts.
 #[derive(Clone, Debug, Serialize)]
-pub struct Bound {
+pub struct CryptoBound {
     /// Processors.
     pub cores: usize,
     /// All operations of one exchange, over all servers.
     pub seconds_per_exchange: f64,
-    /// The operations.
-    pub operations: Vec<Cost>,
+    pub operations: Vec<OperationCost>,
 }
 
 /// What one operation costs an exchange.
 #[derive(Clone, Debug, Serialize)]
-pub struct Cost {
-    /// The operation.
+pub struct OperationCost {
     pub operation: String,
     /// How long it takes once.
     pub seconds: f64,
@@ -127,18 +124,17 @@ pub struct Cost {
 
 /// What a single exchange has to wait for.
 #[derive(Clone, Debug, Serialize)]
-pub struct Unavoidable {
+pub struct CriticalPath {
     /// All of it.
     pub seconds: f64,
     /// The median latency by that.
     pub latency_ratio: f64,
-    /// Its parts.
-    pub parts: Vec<Part>,
+    pub parts: Vec<CriticalPathStep>,
 }
 
 /// One thing that a single exchange has to wait for.
 #[derive(Clone, Debug, Serialize)]
-pub struct Part {
+pub struct CriticalPathStep {
     /// What.
     pub part: &'static str,
     /// How long it takes once.
@@ -152,7 +148,6 @@ pub struct Part {
 /// A node.
 #[derive(Clone, Debug, Serialize)]
 pub struct Node {
-    /// Its name.
     pub name: String,
     /// Its role at the end.
     pub role: String,
@@ -173,9 +168,9 @@ pub struct Client {
     pub resident_bytes: Option<u64>,
 }
 
-/// What was looked at after the clock had stopped, and held.
+/// How many tokens and proofs were verified after the run.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct Checked {
+pub struct VerifiedCounts {
     /// Tokens: all.
     pub tokens: usize,
     /// Proofs with the mails that they open.

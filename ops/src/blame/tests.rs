@@ -81,7 +81,7 @@ fn blame(member: &str, kind: BlameKind, evidence: &[u8]) -> BlameMessage {
     }
 }
 
-fn said(blames: Vec<BlameMessage>) -> Vec<Said<Blames>> {
+fn said(blames: Vec<BlameMessage>) -> Vec<MemberResponse<Blames>> {
     let clearing = ClearingMessage {
         member: "n2".into(),
         time_millis: 1_800_000_000_000,
@@ -169,7 +169,7 @@ fn refusals_of_all_nodes_come_the_newest_first() {
         ("n1".into(), Ok(vec![refusal(1_800_000_002_000), refusal(1_800_000_000_000)])),
         ("n2".into(), Ok(vec![refusal(1_800_000_001_000)])),
     ];
-    let report = Refusals::new(trust("test").view(), &said);
+    let report = SigningRefusalReport::new(trust("test").view(), &said);
     let nodes: Vec<&str> = report.refusals.iter().map(|refusal| refusal.node.as_str()).collect();
     assert_eq!(nodes, ["n1", "n2", "n1"]);
     assert!(refusals_table(&report).lines().nth(1).unwrap().contains("no certificate"));

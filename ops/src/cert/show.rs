@@ -33,16 +33,10 @@ pub enum ShowError {
     },
     /// The view's address is none.
     #[error("the address of {name}: {source}")]
-    Address {
-        /// The member.
-        name: String,
-        /// What is wrong with it.
-        source: TargetError,
-    },
+    Address { name: String, source: TargetError },
     /// Nobody answers there, or in time.
     #[error("{name} does not answer at {address}: {problem}")]
     Silent {
-        /// The member.
         name: String,
         /// Where it was asked.
         address: String,
@@ -52,11 +46,9 @@ pub enum ShowError {
     /// Who answers is not the member, or there is no TLS.
     #[error("the server at {address} did not present a certificate of {name}: {problem}")]
     Other {
-        /// The member.
         name: String,
         /// Where it was asked.
         address: String,
-        /// What is wrong.
         problem: String,
     },
     /// The configuration, or a file that it names.
@@ -66,14 +58,7 @@ pub enum ShowError {
     #[error(
         "{path}: the certificate does not belong to {name}: {source}. Create a new one: fairpostctl cert renew"
     )]
-    Binding {
-        /// The file.
-        path: String,
-        /// The member.
-        name: String,
-        /// What is wrong.
-        source: binding::Error,
-    },
+    Binding { path: String, name: String, source: binding::Error },
     /// TLS can't be set up, or the certificate can't be written.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),

@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! 1. Unless departing members are still [needed](super::guard), the change is sent to all servers of the next epoch.
+//! 1. Unless departing members are still [needed](super::history_guard), the change is sent to all servers of the next epoch.
 //! 2. Those servers generate new key shares among themselves ([`super::resharing`]).
 //! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
 //!    After a loss of quorum the new servers sign it, and the approved change sets the start time
@@ -31,7 +31,7 @@ use tonic::{Code, Status};
 
 use super::guard;
 use super::resharing::reshare;
-use super::servers::{CONNECT, PAUSE, Server, connect, prepare, statuses, timed};
+use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, Server, connect, prepare, statuses, timed};
 use super::view_signing::{end, found, propose, signed};
 use crate::cluster;
 use crate::operator::{self, Operator};
@@ -49,20 +49,10 @@ pub enum Error {
     Operator(#[from] operator::Error),
     /// The log of the resharing does not hold.
     #[error("{path}: {source}; move the file away to start over")]
-    Log {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: Box<TranscriptError>,
-    },
+    Log { path: PathBuf, source: Box<TranscriptError> },
     /// A file can't be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// It takes longer than one wanted to wait.
     #[error("the reconfiguration is blocked: {0}; fix that and rerun this command")]
     Waiting(String),
@@ -78,10 +68,7 @@ pub enum Error {
     #[error(
         "epoch {epoch} has already started, through this reconfiguration or another: see `fairpostctl status`"
     )]
-    Begun {
-        /// The epoch.
-        epoch: u32,
-    },
+    Begun { epoch: u32 },
     /// What a server was asked with has no new shares.
     #[error(transparent)]
     Shares(#[from] NewSharesError),
@@ -103,7 +90,6 @@ pub enum Error {
 pub struct Plan<'a> {
     /// The cluster, as it is.
     pub trust: &'a Trust,
-    /// The change.
     pub change: &'a ApprovedChange,
     /// Where the log of the resharing lies.
     pub log: &'a Path,
@@ -114,7 +100,7 @@ pub struct Plan<'a> {
 }
 
 /// A cluster in its next epoch.
-pub struct Applied {
+pub struct AppliedChange {
     /// The new trust file's content.
     pub trust: Trust,
     /// From when on its servers decide.
@@ -137,7 +123,7 @@ pub async fn apply(
     operator: &Operator,
     key: &SigningKey,
     mut tell: impl FnMut(&str),
-) -> Result<Applied, Error> {
+) -> Result<AppliedChange, Error> {
     let change = plan.change.agreed(plan.trust)?;
     let (lost, epoch) = (change.loss().is_some(), change.epoch());
     if epoch <= plan.trust.view().epoch() {
@@ -158,7 +144,7 @@ pub async fn apply(
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request, key)).await?
     } else {
-        Box::pin(guard::wait(plan, operator, &mut tell)).await?;
+        Box::pin(history_guard::wait(plan, operator, &mut tell)).await?;
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the new servers are signing the new configuration");
@@ -179,12 +165,13 @@ pub async fn apply(
         tell,
     ))
     .await;
-    Ok(Applied { trust, from })
+    Ok(AppliedChange { trust, from })
 }
 
 /// The result, if the change's epoch runs already: the epoch before may have retired since.
-async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<Applied>, Error> {
-    let (change, trust) = (plan.change.change(), cluster::newest_trust(plan.trust.clone(), CONNECT).await);
+async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<AppliedChange>, Error> {
+    let (change, trust) =
+        (plan.change.change(), cluster::newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await);
     if trust.view().epoch() < change.epoch() {
         return Ok(None);
     }
@@ -196,7 +183,7 @@ async fn applied_before(plan: &Plan<'_>, new: &[Server]) -> Result<Option<Applie
         ready.filter_map(|status| Timestamp::from_millis(status.epoch_from_millis?)).collect();
     times.sort_unstable();
     let from = times.get(times.len() / 2).filter(|_| times.len() >= trust.view().quorum().q());
-    Ok(from.copied().map(|from| Applied { trust, from }))
+    Ok(from.copied().map(|from| AppliedChange { trust, from }))
 }
 
 /// Has the servers of the next epoch started, and make their shares. Nothing has begun by that: it can be left so.
@@ -268,6 +255,6 @@ async fn begin(
                 "{ready} servers of the next epoch are ready, but {needed} are required"
             )));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -7,8 +7,8 @@ use fairpost_proto::view::Member;
 use tonic::Code;
 
 use super::apply::{Error, Plan};
-use super::servers::{CONNECT, connect, statuses, timed};
-use super::{cost, guard};
+use super::servers::{CONNECT_TIMEOUT, connect, statuses, timed};
+use super::{cost, history_guard};
 use crate::cluster;
 use crate::operator::{self, Operator};
 
@@ -19,7 +19,7 @@ use crate::operator::{self, Operator};
 /// If the change was not agreed to, or can't follow.
 pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>, bool), Error> {
     let change = plan.change.agreed(plan.trust)?;
-    let level = Level::new(cluster::level(plan.trust.view(), CONNECT).await).unwrap_or(Level::NEWEST);
+    let level = Level::new(cluster::level(plan.trust.view(), CONNECT_TIMEOUT).await).unwrap_or(Level::NEWEST);
     change.check_now(plan.trust, level, operator::now())?;
     let (view, next) = (plan.trust.view(), change.next());
     let old = connect(if change.loss().is_some() { &[] } else { view.members() }, view.epoch(), operator)?;
@@ -40,7 +40,7 @@ pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>,
     lines
         .push(format!("{there} current servers are available, and {needed} must sign the new configuration"));
     lines.extend(cost::describe(view, change, &answers));
-    if let Some(reason) = Box::pin(guard::objection(plan, operator)).await {
+    if let Some(reason) = Box::pin(history_guard::objection(plan, operator)).await {
         lines.push(reason);
         ready = false;
     }

@@ -25,9 +25,9 @@ use crate::status::explain;
 /// How long a server may take for its card.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A difference.
+/// One edit to the cluster's configuration.
 #[derive(Clone, Debug)]
-pub enum Edit {
+pub enum ConfigEdit {
     /// The same members get new shares.
     Refresh,
     /// The server with this card takes the place of this member.
@@ -48,7 +48,7 @@ pub enum Edit {
 
 /// How many may be compromised, and how many operators agree; none: as many as so many servers stand, and as before.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Numbers {
+pub struct Thresholds {
     /// Compromised servers.
     pub faults: Option<usize>,
     /// Operators.
@@ -63,8 +63,8 @@ pub struct Numbers {
 pub async fn edit(
     trust: &Trust,
     operator: &Operator,
-    edit: &Edit,
-    numbers: Numbers,
+    edit: &ConfigEdit,
+    numbers: Thresholds,
     until: Timestamp,
 ) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();
@@ -80,26 +80,26 @@ pub async fn edit(
     let mut members: Vec<(Member, bool)> =
         draft.members.iter().map(|member| (member.clone(), false)).collect();
     match edit {
-        Edit::Refresh => {}
-        Edit::Replace(name, path) => {
+        ConfigEdit::Refresh => {}
+        ConfigEdit::Replace(name, path) => {
             let place = place(&draft.members, name)?;
             if let Some(member) = members.get_mut(place) {
                 *member = (card(path)?, true);
             }
         }
-        Edit::Add(paths) => {
+        ConfigEdit::Add(paths) => {
             for path in paths {
                 members.push((card(path)?, true));
             }
         }
-        Edit::Remove(names) => {
+        ConfigEdit::Remove(names) => {
             for name in names {
                 place(&draft.members, name)?;
             }
             members.retain(|(member, _)| !names.contains(&member.name));
         }
-        Edit::AddOperator(path) => draft.operators.push(read_public_key(path)?),
-        Edit::RemoveOperator(key) => {
+        ConfigEdit::AddOperator(path) => draft.operators.push(read_public_key(path)?),
+        ConfigEdit::RemoveOperator(key) => {
             let before = draft.operators.len();
             draft.operators.retain(|operator| key_id(operator).to_string() != key.to_ascii_lowercase());
             if draft.operators.len() == before {
@@ -107,8 +107,8 @@ pub async fn edit(
             }
             draft.agreeing = draft.agreeing.min(draft.operators.len() as u64);
         }
-        Edit::AddAuthority(path) => draft.anchors.extend(read_anchors(path)?),
-        Edit::RemoveAuthority(path) => {
+        ConfigEdit::AddAuthority(path) => draft.anchors.extend(read_anchors(path)?),
+        ConfigEdit::RemoveAuthority(path) => {
             let gone = read_anchors(path)?;
             let before = draft.anchors.len();
             draft.anchors.retain(|anchor| !gone.iter().any(|gone| gone.der() == anchor.der()));
@@ -122,7 +122,7 @@ pub async fn edit(
     });
     draft.members = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
     draft.faults = numbers.faults.unwrap_or_else(|| match edit {
-        Edit::Add(_) | Edit::Remove(_) => Quorum::most_faults(draft.members.len()),
+        ConfigEdit::Add(_) | ConfigEdit::Remove(_) => Quorum::most_faults(draft.members.len()),
         _ => draft.faults,
     });
     draft.agreeing = numbers.agreeing.unwrap_or(draft.agreeing);

@@ -4,7 +4,7 @@ mod apply;
 mod cost;
 mod dry_run;
 mod edit;
-mod guard;
+mod history_guard;
 mod resharing;
 mod servers;
 mod summary;
@@ -21,9 +21,9 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::trust::Trust;
 
-pub use self::apply::{Applied, Error as ApplyError, Plan, apply, cancel, make_shares};
+pub use self::apply::{AppliedChange, Error as ApplyError, Plan, apply, cancel, make_shares};
 pub use self::dry_run::check;
-pub use self::edit::{Edit, Numbers, edit};
+pub use self::edit::{ConfigEdit, Thresholds, edit};
 pub use self::summary::Summary;
 pub use self::view_signing::end_request;
 use crate::node::read_card;
@@ -34,20 +34,10 @@ use crate::proposal::{self, read_anchors, read_public_key};
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// A file is no change.
     #[error("{path}: expected a change file: {problem}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        problem: String,
-    },
+    File { path: PathBuf, problem: String },
     /// There is no such member.
     #[error("{name} is not a member; the members are {members}")]
     NoMember {
@@ -72,12 +62,7 @@ pub enum Error {
     #[error(
         "can't get the server card of {name} for the next epoch: {problem}. Start that server, or replace it first"
     )]
-    NoCard {
-        /// The member.
-        name: String,
-        /// Why not.
-        problem: String,
-    },
+    NoCard { name: String, problem: String },
     /// A card, a key or a certificate is none.
     #[error(transparent)]
     Part(#[from] proposal::Error),

@@ -16,7 +16,7 @@ use futures::future::join_all;
 use tonic::Code;
 
 use super::apply::{Error, Plan};
-use super::servers::{PAUSE, Server, prepare, timed, why};
+use super::servers::{RETRY_INTERVAL, Server, prepare, timed, why};
 
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);
@@ -100,7 +100,7 @@ pub(super) async fn reshare(
         if begun.elapsed() > plan.timeout {
             return Err(Error::Waiting(now));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 

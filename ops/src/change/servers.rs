@@ -16,11 +16,11 @@ use super::apply::{Error, Plan};
 use crate::operator::Operator;
 
 /// How long one server may take for its part.
-const PATIENCE: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait for a machine that may be gone.
-pub(super) const CONNECT: Duration = Duration::from_secs(3);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait before servers are asked again that had nothing to say.
-pub(super) const PAUSE: Duration = Duration::from_millis(300);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) struct Server {
     pub(super) name: String,
@@ -29,7 +29,7 @@ pub(super) struct Server {
 }
 
 pub(super) fn connect(members: &[Member], epoch: u32, operator: &Operator) -> Result<Vec<Server>, Error> {
-    let options = ChannelOptions { connect_timeout: CONNECT, ..ChannelOptions::default() };
+    let options = ChannelOptions { connect_timeout: CONNECT_TIMEOUT, ..ChannelOptions::default() };
     let server = |member: &Member| {
         let channel = for_epoch(operator.channel(member, options)?, epoch);
         let epochs = EpochsClient::new(channel.clone())
@@ -42,7 +42,7 @@ pub(super) fn connect(members: &[Member], epoch: u32, operator: &Operator) -> Re
 
 pub(super) fn timed<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(PATIENCE);
+    request.set_timeout(REQUEST_TIMEOUT);
     request
 }
 

@@ -87,9 +87,9 @@ pub(super) async fn end(
     Err(Error::Waiting([vec![needed], said.problems].concat().join("; ")))
 }
 
-/// What servers have said.
+/// The servers' responses to a request to end their epoch.
 #[derive(Default)]
-struct Said<'s> {
+struct SigningResponses<'s> {
     words: Vec<Word>,
     /// Those that have signed nothing, and don't sign this.
     refuse: Vec<(u16, &'s Server)>,
@@ -97,8 +97,12 @@ struct Said<'s> {
 }
 
 /// Asks these servers to end their epoch so. What the first that answers has signed, the others are asked for: also where two operators do this at a time.
-async fn ask<'s>(view: &View, servers: &[(u16, &'s Server)], mut request: EndEpochRequest) -> Said<'s> {
-    let (mut said, mut servers) = (Said::default(), servers.iter());
+async fn ask<'s>(
+    view: &View,
+    servers: &[(u16, &'s Server)],
+    mut request: EndEpochRequest,
+) -> SigningResponses<'s> {
+    let (mut said, mut servers) = (SigningResponses::default(), servers.iter());
     let mut take = |(member, server): (u16, &'s Server), answer: Result<EndEpochResponse, Status>| {
         let answer = match answer {
             Ok(answer) => answer,

@@ -6,7 +6,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
 use super::files::certificate;
-use super::{Check, Level};
+use super::{Check, Severity};
 use crate::status::{Node, Report, Share, State, ailment, authority};
 
 /// Looks at what the members said.
@@ -23,9 +23,9 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check>
         let keeps_from_work = ["fork", "leaders", "clock"].map(Some).contains(&alarm.alarm);
         let level = match alarm.acknowledged_until {
             // What operators know of is no news.
-            Some(_) => Level::Note,
-            None if keeps_from_work => Level::Failure,
-            None => Level::Warning,
+            Some(_) => Severity::Note,
+            None if keeps_from_work => Severity::Failure,
+            None => Severity::Warning,
         };
         Check::bad(level, "alarm", "", alarm.text.clone(), format!("see {}", alarm.page))
     }));
@@ -43,7 +43,7 @@ fn told(check: Check, node: &Node, status: &Report) -> Check {
     let Some(alarm) = status.alarm_details.iter().find(|alarm| Some(&alarm.text) == text.as_ref()) else {
         return check;
     };
-    let level = if alarm.acknowledged_until.is_some() { Level::Note } else { check.level };
+    let level = if alarm.acknowledged_until.is_some() { Severity::Note } else { check.level };
     Check { level, advice: format!("{}; see {}", check.advice, alarm.page), ..check }
 }
 
@@ -53,12 +53,12 @@ fn member(node: &Node) -> Check {
         let found = format!("no answer from {}: {error}", node.address);
         let advice = "check that the server is running, that no firewall blocks it, and that its address, port and \
             identity key match the trust file";
-        return Check::bad(Level::Warning, what, name, found, advice);
+        return Check::bad(Severity::Warning, what, name, found, advice);
     }
     let because = node.not_ready_because.clone().unwrap_or_else(|| "no reason given".into());
     match (node.ready, node.share) {
         (_, Some(Share::Bad)) => Check::bad(
-            Level::Failure,
+            Severity::Failure,
             what,
             name,
             "its key share does not match the cluster's key",
@@ -66,10 +66,10 @@ fn member(node: &Node) -> Check {
         ),
         (_, Some(Share::Closed)) => {
             let advice = "if the key share is locked, run `fairpostctl share open`; otherwise follow the reported reason";
-            Check::bad(Level::Warning, what, name, format!("the server is not signing: {because}"), advice)
+            Check::bad(Severity::Warning, what, name, format!("the server is not signing: {because}"), advice)
         }
         (false, _) => Check::bad(
-            Level::Warning,
+            Severity::Warning,
             what,
             name,
             format!("not ready: {because}"),
@@ -94,14 +94,16 @@ fn versions(nodes: &[Node]) -> Check {
     let list: Vec<String> =
         versions.iter().map(|(version, names)| format!("{version}: {}", names.join(", "))).collect();
     match versions.keys().copied().collect::<Vec<_>>().as_slice() {
-        [] => Check::bad(Level::Note, "version", "", "no member reported a version", "see the members above"),
+        [] => {
+            Check::bad(Severity::Note, "version", "", "no member reported a version", "see the members above")
+        }
         [one] if *one == own => {
             Check::ok("version", "", format!("all members run {own}, as does fairpostctl"))
         }
         [one] => {
             let found = format!("all members run {one}, but fairpostctl is {own}");
             Check::bad(
-                Level::Note,
+                Severity::Note,
                 "version",
                 "",
                 found,
@@ -110,7 +112,7 @@ fn versions(nodes: &[Node]) -> Check {
         }
         _ => {
             let advice = "continue the rolling upgrade: one server at a time, waiting until each is ready";
-            Check::bad(Level::Warning, "version", "", list.join("; "), advice)
+            Check::bad(Severity::Warning, "version", "", list.join("; "), advice)
         }
     }
 }
@@ -124,17 +126,17 @@ fn quorum(status: &Report) -> Check {
     match status.state {
         State::Unreached => {
             let advice = "no server answered: start the servers, or check the network path to them";
-            Check::bad(Level::Failure, "quorum", "", found, advice)
+            Check::bad(Severity::Failure, "quorum", "", found, advice)
         }
         State::NoQuorum => Check::bad(
-            Level::Failure,
+            Severity::Failure,
             "quorum",
             "",
             found,
             "the cluster has lost quorum: bring the members listed above back up",
         ),
         _ if quorum.margin == 0 && quorum.faults > 0 => {
-            let level = if status.is_acknowledged() { Level::Note } else { Level::Warning };
+            let level = if status.is_acknowledged() { Severity::Note } else { Severity::Warning };
             Check::bad(
                 level,
                 "quorum",

@@ -9,7 +9,7 @@ use fairpost_node::keys::ShareFile;
 use fairpost_node::store::Store;
 use fairpost_proto::ids::Timestamp;
 
-use super::{Check, Level};
+use super::{Check, Severity};
 use crate::{node, settings, startup};
 
 /// A certificate that ends within so many seconds should be renewed: 30 days.
@@ -23,7 +23,7 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Check> {
         let found = "the server's secrets are systemd credentials, which only root can read, and only while the \
             server is running";
         let advice = "start the server, and rerun this command as root";
-        return vec![Check::bad(Level::Note, "configuration", name, found, advice)];
+        return vec![Check::bad(Severity::Note, "configuration", name, found, advice)];
     }
     let mut checks = vec![match startup::validate(path) {
         Ok(_) => Check::ok(
@@ -45,7 +45,7 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Check> {
                      start until then"
                 }
             };
-            Check::bad(Level::Failure, "configuration", name, error.to_string(), advice)
+            Check::bad(Severity::Failure, "configuration", name, error.to_string(), advice)
         }
     }];
     checks.push(share(config));
@@ -70,12 +70,12 @@ fn share(config: &Config) -> Check {
     if ceremony.is_due(config) {
         let advice = "start the servers, and run `fairpostctl key ceremony`. If this server was ever part of the \
             cluster, do not start it: treat it as lost";
-        return Check::bad(Level::Note, what, name, "the key ceremony has not been run yet", advice);
+        return Check::bad(Severity::Note, what, name, "the key ceremony has not been run yet", advice);
     }
     if joining::due(config).is_ok_and(|due| !due.is_nothing()) {
         let advice = "start the server, and apply the reconfiguration: `fairpostctl change apply`";
         return Check::bad(
-            Level::Note,
+            Severity::Note,
             what,
             name,
             "the server is waiting for the reconfiguration that adds it",
@@ -85,11 +85,11 @@ fn share(config: &Config) -> Check {
     if ceremony.is_without_share(config) {
         let found = "no key share: the key was generated without this server, or the file is lost";
         let advice = "the server answers requests but does not sign; if it had a share file, restore it";
-        return Check::bad(Level::Warning, what, name, found, advice);
+        return Check::bad(Severity::Warning, what, name, found, advice);
     }
     let Ok(trust) = settings::own_trust(config) else {
         return Check::bad(
-            Level::Failure,
+            Severity::Failure,
             what,
             name,
             "the key share can't be checked without a trust file",
@@ -101,7 +101,7 @@ fn share(config: &Config) -> Check {
         Err(error) => {
             let advice =
                 "restore this server's own current share file; never use another server's, or an old one";
-            return Check::bad(Level::Failure, what, name, error.to_string(), advice);
+            return Check::bad(Severity::Failure, what, name, error.to_string(), advice);
         }
     };
     use fairpost_node::keys::{Held, KeySource as _};
@@ -125,12 +125,12 @@ fn share(config: &Config) -> Check {
         let folder = config.data.join(store.name());
         if share.witness().is_some() && !folder.is_dir() {
             let found = format!("the server has run before, but {} is missing", folder.display());
-            return Check::bad(Level::Failure, what, name, found, advice);
+            return Check::bad(Severity::Failure, what, name, found, advice);
         }
     }
     match (share.held(), &config.passphrase) {
         (Held::Open, _) => Check::bad(
-            Level::Note,
+            Severity::Note,
             what,
             name,
             "the key share file is not encrypted",
@@ -141,7 +141,7 @@ fn share(config: &Config) -> Check {
             Check::ok(what, name, "encrypted; unlocked at startup with the passphrase file")
         }
         (_, Some(file)) => Check::bad(
-            Level::Warning,
+            Severity::Warning,
             what,
             name,
             format!("encrypted, but the passphrase file {} is missing", file.display()),
@@ -161,7 +161,7 @@ pub(super) fn certificate(
 ) -> Check {
     if end <= now {
         return Check::bad(
-            Level::Failure,
+            Severity::Failure,
             what,
             of,
             format!("expired at {end}"),
@@ -171,7 +171,7 @@ pub(super) fn certificate(
     let days = (end.seconds() - now.seconds()) / 86_400;
     if end.seconds() - now.seconds() < SOON {
         return Check::bad(
-            Level::Warning,
+            Severity::Warning,
             what,
             of,
             format!("expires in {days} days"),

@@ -10,7 +10,7 @@ use fairpost_node::config::Config;
 use fairpost_node::host::usage::{self, ROOMY, Room};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Check, Level};
+use super::{Check, Severity};
 
 /// A synced write should not take longer, at the median.
 const SLOW: Duration = Duration::from_millis(20);
@@ -38,7 +38,7 @@ pub(super) async fn look(config: &Config, advertised: Option<String>, patience: 
     checks.push(files(name, config.limits.connections as u64));
     checks.push(backlog(name));
     let served = port("port", name, config.listen, patience).await;
-    let advertised = advertised.filter(|_| served.level == Level::Ok);
+    let advertised = advertised.filter(|_| served.level == Severity::Ok);
     checks.push(served);
     if let Some(advertised) = advertised {
         checks.push(own_address(name, config.listen, &advertised, patience).await);
@@ -58,7 +58,7 @@ fn room(config: &Config) -> Check {
     let (what, name) = ("disk", config.name.as_str());
     let Some((free, all)) = usage::disk(there(&config.data)) else {
         return Check::bad(
-            Level::Note,
+            Severity::Note,
             what,
             name,
             "can't determine the free disk space",
@@ -79,16 +79,16 @@ fn rated(name: &str, free: u64, percent: u64, found: String) -> Check {
         // It is far from full.
         Room::Little | Room::Gone if percent >= ROOMY => {
             let advice = "the disk is too small: a server needs at least 1 GiB for its log and ledger";
-            Check::bad(Level::Warning, what, name, found, advice)
+            Check::bad(Severity::Warning, what, name, found, advice)
         }
         Room::Enough => Check::ok(what, name, found),
         Room::Tight => {
             let advice = "keep a third of the disk free: installing a snapshot needs space for a second copy of the \
                 ledger";
-            Check::bad(Level::Note, what, name, found, advice)
+            Check::bad(Severity::Note, what, name, found, advice)
         }
-        Room::Little => Check::bad(Level::Warning, what, name, found, advice),
-        Room::Gone => Check::bad(Level::Failure, what, name, found, advice),
+        Room::Little => Check::bad(Severity::Warning, what, name, found, advice),
+        Room::Gone => Check::bad(Severity::Failure, what, name, found, advice),
     }
 }
 
@@ -97,7 +97,7 @@ fn speed(config: &Config) -> Check {
     let folder = there(&config.data);
     match time_writes(folder) {
         Err(error) => Check::bad(
-            Level::Failure,
+            Severity::Failure,
             what,
             name,
             format!("{} is not writable: {error}", folder.display()),
@@ -108,8 +108,8 @@ fn speed(config: &Config) -> Check {
             let advice = "every verdict waits for three fsyncs: put the server's data on a dedicated SSD with \
                 power-loss protection";
             match median {
-                slow if slow > FAR_TOO_SLOW => Check::bad(Level::Failure, what, name, found, advice),
-                slow if slow > SLOW => Check::bad(Level::Warning, what, name, found, advice),
+                slow if slow > FAR_TOO_SLOW => Check::bad(Severity::Failure, what, name, found, advice),
+                slow if slow > SLOW => Check::bad(Severity::Warning, what, name, found, advice),
                 _ => Check::ok(what, name, found),
             }
         }
@@ -138,7 +138,7 @@ fn files(name: &str, connections: u64) -> Check {
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let Some(limit) = open_files(&limits) else {
         return Check::bad(
-            Level::Note,
+            Severity::Note,
             what,
             name,
             "can't determine the limit on open files",
@@ -152,7 +152,7 @@ fn files(name: &str, connections: u64) -> Check {
         // The node may run with another limit than this command.
         let advice =
             "raise `ulimit -n` before starting a server from this shell; the systemd unit sets LimitNOFILE";
-        return Check::bad(Level::Note, what, name, found, advice);
+        return Check::bad(Severity::Note, what, name, found, advice);
     }
     Check::ok(what, name, found)
 }
@@ -171,7 +171,7 @@ fn backlog(name: &str) -> Check {
     let read = std::fs::read_to_string("/proc/sys/net/core/somaxconn");
     match read.ok().and_then(|text| text.trim().parse::<u64>().ok()) {
         Some(found) if found < BACKLOG => Check::bad(
-            Level::Note,
+            Severity::Note,
             what,
             name,
             format!("the kernel limits the listen backlog to {found} connections"),
@@ -180,7 +180,7 @@ fn backlog(name: &str) -> Check {
         Some(found) => {
             Check::ok(what, name, format!("the kernel limits the listen backlog to {found} connections"))
         }
-        None => Check::bad(Level::Note, what, name, "can't be determined on this system", "nothing"),
+        None => Check::bad(Severity::Note, what, name, "can't be determined on this system", "nothing"),
     }
 }
 
@@ -198,14 +198,20 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
                 "start the server, unless a finding above says not to: `fairpostd run`, or `systemctl start \
                  fairpostd@{name}`"
             );
-            return Check::bad(Level::Note, what, name, format!("nothing is listening on {address}"), advice);
+            return Check::bad(
+                Severity::Note,
+                what,
+                name,
+                format!("nothing is listening on {address}"),
+                advice,
+            );
         }
         Err(error) => error,
     };
     if bound.kind() != io::ErrorKind::AddrInUse {
         let found = format!("can't bind to {address}: {bound}");
         return Check::bad(
-            Level::Failure,
+            Severity::Failure,
             what,
             name,
             found,
@@ -219,7 +225,7 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
     match tokio::time::timeout(patience, TcpStream::connect(near)).await {
         Ok(Ok(_)) => Check::ok(what, name, format!("the server answers on {address}")),
         _ => Check::bad(
-            Level::Failure,
+            Severity::Failure,
             what,
             name,
             format!("{address} is in use, but no Fairpost server answers there"),
@@ -242,7 +248,7 @@ async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience:
          try it from another machine",
         listen.port()
     );
-    Check::bad(Level::Warning, what, name, found, advice)
+    Check::bad(Severity::Warning, what, name, found, advice)
 }
 
 /// Whether something sets the clock.
@@ -252,7 +258,7 @@ pub(super) fn time_service() -> Option<Check> {
     Some(match found {
         Some(path) => Check::ok(what, "", format!("{path} exists")),
         None => Check::bad(
-            Level::Note,
+            Severity::Note,
             what,
             "",
             "no sign of NTP on this machine",
@@ -281,8 +287,8 @@ mod tests {
     #[test]
     fn a_small_disk_is_no_full_disk() {
         let level = |free: u64, percent| rated("n1", free << 20, percent, String::new()).level;
-        assert_eq!([level(200, 84), level(800, 84)], [Level::Warning; 2]);
-        assert_eq!([level(200, 5), level(50_000, 84)], [Level::Failure, Level::Ok]);
+        assert_eq!([level(200, 84), level(800, 84)], [Severity::Warning; 2]);
+        assert_eq!([level(200, 5), level(50_000, 84)], [Severity::Failure, Severity::Ok]);
     }
 
     #[tokio::test]
@@ -290,20 +296,20 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let patience = Duration::from_secs(5);
-        assert_eq!(port("port", "n1", address, patience).await.level, Level::Ok);
+        assert_eq!(port("port", "n1", address, patience).await.level, Severity::Ok);
         drop(listener);
-        assert_eq!(port("port", "n1", address, patience).await.level, Level::Note);
+        assert_eq!(port("port", "n1", address, patience).await.level, Severity::Note);
         let elsewhere = "192.0.2.1:7000".parse().unwrap();
-        assert_eq!(port("port", "n1", elsewhere, patience).await.level, Level::Failure);
+        assert_eq!(port("port", "n1", elsewhere, patience).await.level, Severity::Failure);
     }
 
     #[tokio::test]
     async fn an_address_of_another_family_is_a_warning() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (listen, patience) = (listener.local_addr().unwrap(), Duration::from_secs(60));
-        assert_eq!(own_address("n1", listen, &listen.to_string(), patience).await.level, Level::Ok);
+        assert_eq!(own_address("n1", listen, &listen.to_string(), patience).await.level, Severity::Ok);
         let check = own_address("n1", listen, &format!("[::1]:{}", listen.port()), patience).await;
-        assert!(check.level == Level::Warning && check.advice.contains("[::]"), "{check:?}");
+        assert!(check.level == Severity::Warning && check.advice.contains("[::]"), "{check:?}");
     }
 
     #[test]

@@ -25,15 +25,15 @@ use serde::Serialize;
 
 use crate::cluster::{Cluster, newest_trust};
 use crate::status::survey;
-use crate::{lineage, settings, table};
+use crate::{local_epochs, settings, table};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// How bad it is.
+/// The severity of a check's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Level {
+pub enum Severity {
     /// As it should be.
     Ok,
     /// Worth knowing; it need not be wrong.
@@ -44,7 +44,7 @@ pub enum Level {
     Failure,
 }
 
-impl Level {
+impl Severity {
     const fn word(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -63,7 +63,7 @@ pub struct Check {
     /// Whose: a node's name, or empty for the whole cluster.
     pub subject: String,
     /// How bad it is.
-    pub level: Level,
+    pub level: Severity,
     /// What was found.
     pub found: String,
     /// What to do; empty if nothing.
@@ -72,11 +72,17 @@ pub struct Check {
 
 impl Check {
     fn ok(check: &'static str, subject: &str, found: impl Into<String>) -> Self {
-        Self { check, subject: subject.into(), level: Level::Ok, found: found.into(), advice: String::new() }
+        Self {
+            check,
+            subject: subject.into(),
+            level: Severity::Ok,
+            found: found.into(),
+            advice: String::new(),
+        }
     }
 
     fn bad(
-        level: Level,
+        level: Severity,
         check: &'static str,
         subject: &str,
         found: impl Into<String>,
@@ -92,27 +98,27 @@ pub struct Report {
     /// Version of this form: 1.
     pub version: u32,
     /// The worst of all.
-    pub worst: Level,
+    pub worst: Severity,
     /// What was found, in the order in which it was looked at.
     pub checks: Vec<Check>,
 }
 
 impl Report {
     fn new(checks: Vec<Check>) -> Self {
-        let worst = checks.iter().map(|check| check.level).max().unwrap_or(Level::Ok);
+        let worst = checks.iter().map(|check| check.level).max().unwrap_or(Severity::Ok);
         Self { version: VERSION, worst, checks }
     }
 
     /// For people: what is wrong in full; what is not, where it is wanted.
     pub fn table(&self, all: bool) -> String {
         let head = ["", "CHECK", "OF", "FOUND"].map(str::to_owned);
-        let shown = self.checks.iter().filter(|check| all || check.level > Level::Ok);
+        let shown = self.checks.iter().filter(|check| all || check.level > Severity::Ok);
         let rows = shown.map(|check| {
             [check.level.word().into(), check.check.into(), check.subject.clone(), check.found.clone()]
         });
         let lines = table::text(std::iter::once(head).chain(rows));
         let mut text = String::new();
-        let shown = self.checks.iter().filter(|check| all || check.level > Level::Ok);
+        let shown = self.checks.iter().filter(|check| all || check.level > Severity::Ok);
         let advice = std::iter::once("").chain(shown.map(|check| check.advice.as_str()));
         for (line, advice) in lines.lines().zip(advice) {
             text.push_str(line);
@@ -121,18 +127,18 @@ impl Report {
                 text.push_str(&format!("         -> {advice}\n"));
             }
         }
-        let fine = self.checks.iter().filter(|check| check.level == Level::Ok).count();
+        let fine = self.checks.iter().filter(|check| check.level == Severity::Ok).count();
         let count = self.checks.len();
         match self.worst {
-            Level::Ok => format!("all {count} checks are ok\n"),
+            Severity::Ok => format!("all {count} checks are ok\n"),
             _ if all => text,
             _ => format!("{text}\n{fine} of {count} checks are ok; --all shows them\n"),
         }
     }
 }
 
-/// What to look at.
-pub struct Subject {
+/// The servers and the cluster to check.
+pub struct CheckTargets {
     /// Configurations of nodes on this machine.
     pub configs: Vec<PathBuf>,
     /// The cluster, and who asks its members.
@@ -142,15 +148,15 @@ pub struct Subject {
 }
 
 /// Looks at all of it.
-pub async fn run(subject: &Subject, now: Timestamp) -> Report {
+pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
     let mut checks = Vec::new();
     let mut own: Option<Cluster> = None;
     let mut servers = Vec::new();
     for path in &subject.configs {
-        match lineage::running(path) {
+        match local_epochs::running(path) {
             Ok(running) => servers.extend(running),
             Err(retired) => checks.push(Check::bad(
-                Level::Note,
+                Severity::Note,
                 "configuration",
                 "",
                 retired.to_string(),
@@ -167,7 +173,7 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
                     "fix the configuration; `fairpostctl config show` shows where each value comes from",
                 );
                 checks.push(Check::bad(
-                    Level::Failure,
+                    Severity::Failure,
                     "configuration",
                     &path.display().to_string(),
                     found,
@@ -198,7 +204,7 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
         Some(cluster) => match survey(cluster).await {
             Ok(status) => checks.extend(cluster::look(&cluster.trust, &status, now)),
             Err(stranger) => checks.push(Check::bad(
-                Level::Failure,
+                Severity::Failure,
                 "cluster",
                 "",
                 stranger.to_string(),
@@ -206,7 +212,7 @@ pub async fn run(subject: &Subject, now: Timestamp) -> Report {
             )),
         },
         None => checks.push(Check::bad(
-            Level::Note,
+            Severity::Note,
             "cluster",
             "",
             "the members were not queried, because no trust file and operator key are available",

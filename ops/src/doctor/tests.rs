@@ -4,21 +4,21 @@ use super::*;
 use crate::blame::tests::trust;
 use crate::status::{Answer, Probe, Report as Status};
 
-fn check(level: Level) -> Check {
+fn check(level: Severity) -> Check {
     Check::bad(level, "disk", "n1", "it is full", "make room")
 }
 
 #[test]
 fn what_is_wrong_comes_with_what_to_do_and_the_worst_counts() {
     let report =
-        Report::new(vec![Check::ok("port", "n1", "served"), check(Level::Warning), check(Level::Note)]);
-    assert_eq!(report.worst, Level::Warning);
+        Report::new(vec![Check::ok("port", "n1", "served"), check(Severity::Warning), check(Severity::Note)]);
+    assert_eq!(report.worst, Severity::Warning);
     let text = report.table(false);
     assert!(text.contains("warning  disk") && text.contains("-> make room"), "{text}");
     assert!(!text.contains("served") && text.contains("1 of 3 checks are ok"), "{text}");
     assert!(report.table(true).contains("served"));
     let fine = Report::new(vec![Check::ok("port", "n1", "served")]);
-    assert_eq!((fine.worst, fine.table(false).as_str()), (Level::Ok, "all 1 checks are ok\n"));
+    assert_eq!((fine.worst, fine.table(false).as_str()), (Severity::Ok, "all 1 checks are ok\n"));
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn a_certificate_is_fine_near_its_end_or_over() {
     let end = Timestamp::from_seconds(100 * 86_400).unwrap();
     let at = |day: u64| Timestamp::from_seconds(day * 86_400).unwrap();
     let level = |day| files::certificate("TLS certificate", "n1", end, at(day), "x").level;
-    assert_eq!([level(1), level(71), level(100)], [Level::Ok, Level::Warning, Level::Failure]);
+    assert_eq!([level(1), level(71), level(100)], [Severity::Ok, Severity::Warning, Severity::Failure]);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
     let now = Timestamp::from_seconds(1).unwrap();
     let checks = cluster::look(&trust, &Status::new(trust.view(), &probes, now), now);
     let found = |kind: &str| {
-        let checks = checks.iter().filter(|check| check.check == kind && check.level > Level::Ok);
+        let checks = checks.iter().filter(|check| check.check == kind && check.level > Severity::Ok);
         checks.map(|check| check.found.as_str()).collect::<Vec<_>>()
     };
     assert_eq!(found("member"), ["no answer from there: refused"]);
@@ -61,7 +61,7 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
         ]
     );
     let pages = checks.iter().filter(|check| ["alarm", "member"].contains(&check.check));
-    let mut pages = pages.filter(|check| check.level > Level::Ok).map(|check| &check.advice);
+    let mut pages = pages.filter(|check| check.level > Severity::Ok).map(|check| &check.advice);
     assert!(pages.all(|advice| advice.contains("see docs/")), "{checks:#?}");
 }
 
@@ -79,8 +79,8 @@ fn a_half_upgraded_cluster_is_a_warning() {
         checks.into_iter().find(|check| check.check == "version").unwrap()
     };
     let own = env!("CARGO_PKG_VERSION");
-    assert_eq!(look([own; 4]).level, Level::Ok);
+    assert_eq!(look([own; 4]).level, Severity::Ok);
     // Both 0.1.0 and 0.1.0-2 report this.
     let half = look([own, own, "0.1.0", "0.1.0"]);
-    assert_eq!((half.level, half.found), (Level::Warning, format!("0.1.0: n3, n4; {own}: n1, n2")));
+    assert_eq!((half.level, half.found), (Severity::Warning, format!("0.1.0: n3, n4; {own}: n1, n2")));
 }

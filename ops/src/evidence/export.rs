@@ -9,9 +9,9 @@ use fairpost_proto::evidence_log::split;
 use fairpost_proto::view::Member;
 use tonic::Streaming;
 
-use super::holders::{Holders, is_archived};
-use super::target::Target;
-use crate::cluster::{Cluster, Stranger, in_epoch};
+use super::export_file::ExportFile;
+use super::replicas::{EpochReplicas, is_archived};
+use crate::cluster::{Cluster, OperatorKeyRejected, in_epoch};
 use crate::member::{Unknown, find};
 use crate::status::explain;
 
@@ -35,8 +35,7 @@ pub type Progress<'p> = &'p dyn Fn(&str, u64, u64);
 
 /// What was exported.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exported {
-    /// The node.
+pub struct ExportSummary {
     pub node: String,
     /// Sequence of the last entry.
     pub sequence: u64,
@@ -56,39 +55,30 @@ pub enum Error {
     NoMember(#[from] Unknown),
     /// The members refuse the operator's key.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
     /// The cluster has not come so far.
     #[error("there is no epoch {epoch} yet")]
-    NoEpoch {
-        /// The epoch.
-        epoch: u32,
-    },
+    NoEpoch { epoch: u32 },
     /// All current members answer, and no server has the log.
     #[error("no server has the whole log of epoch {epoch}: {advice}")]
     NoLog {
-        /// The epoch.
         epoch: u32,
         /// What there is instead.
         advice: &'static str,
     },
     /// The file is there.
     #[error("{path} already exists, and was not changed; choose another file")]
-    Exists {
-        /// The file.
-        path: PathBuf,
-    },
+    Exists { path: PathBuf },
     /// Nobody answers.
     #[error("{node} does not answer: {reason}")]
     Unreached {
         /// The node, or all.
         node: String,
-        /// Why.
         reason: String,
     },
     /// The node answers, and has another log or none.
     #[error("{node} does not have this log: {reason}")]
     Lacks {
-        /// The node.
         node: String,
         /// What it has.
         reason: String,
@@ -96,9 +86,7 @@ pub enum Error {
     /// The stream ended before its end.
     #[error("the export from {node} was interrupted: {reason}; {advice}")]
     Broken {
-        /// The node.
         node: String,
-        /// Why.
         reason: String,
         /// What to do.
         advice: String,
@@ -111,18 +99,11 @@ pub enum Error {
     },
     /// The node does not let the caller have it.
     #[error("{node} refuses: {reason}")]
-    Refused {
-        /// The node.
-        node: String,
-        /// Why.
-        reason: String,
-    },
+    Refused { node: String, reason: String },
     /// The file can't be written or read.
     #[error("{path}: {source}; {advice}")]
     File {
-        /// The file.
         path: PathBuf,
-        /// What is wrong.
         source: io::Error,
         /// What to do.
         advice: String,
@@ -133,23 +114,18 @@ pub enum Error {
          smaller. Free up space, or investigate {node}"
     )]
     Room {
-        /// The node.
         node: String,
         /// How many it may take.
         bytes: u64,
     },
     /// Another export writes the same file.
     #[error("another export is writing to {path}: wait for it, or choose another file")]
-    Busy {
-        /// The file.
-        path: PathBuf,
-    },
+    Busy { path: PathBuf },
     /// What was begun is something else.
     #[error(
         "{path} is a partial export of {found}, but {expected} was requested; remove it, or choose another file"
     )]
     Other {
-        /// The file.
         path: PathBuf,
         /// What was asked for.
         expected: String,
@@ -158,12 +134,7 @@ pub enum Error {
     },
     /// The node sent something else than an evidence log.
     #[error("{node} sent something other than its evidence log: {reason}")]
-    Log {
-        /// The node.
-        node: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Log { node: String, reason: String },
 }
 
 impl Error {
@@ -186,7 +157,11 @@ impl Error {
 /// # Errors
 ///
 /// See [`Error`].
-pub async fn export(cluster: &Cluster, options: &Options, progress: Progress<'_>) -> Result<Exported, Error> {
+pub async fn export(
+    cluster: &Cluster,
+    options: &Options,
+    progress: Progress<'_>,
+) -> Result<ExportSummary, Error> {
     let (view, epoch) = (cluster.view(), options.epoch.unwrap_or(cluster.view().epoch()));
     let of_then = cluster.trust.view_of(epoch).ok_or(Error::NoEpoch { epoch })?;
     if let Some(name) = &options.node {
@@ -202,7 +177,7 @@ pub async fn export(cluster: &Cluster, options: &Options, progress: Progress<'_>
     if epoch == view.epoch() {
         return export_from(cluster, &view.members().iter().collect::<Vec<_>>(), options, progress).await;
     }
-    let holders = Holders::ask(cluster).await?;
+    let holders = EpochReplicas::ask(cluster).await?;
     let stored = holders.stored(epoch);
     let whole = stored.iter().filter(|(_, it)| is_archived(it) && it.has_log).map(|(member, _)| *member);
     let holding: Vec<&Member> = whole.chain(holders.running(epoch)).collect();
@@ -228,8 +203,8 @@ pub(crate) async fn export_from(
     members: &[&Member],
     options: &Options,
     progress: Progress<'_>,
-) -> Result<Exported, Error> {
-    let mut target = Target::open(&cluster.trust, options)?;
+) -> Result<ExportSummary, Error> {
+    let mut target = ExportFile::open(&cluster.trust, options)?;
     let begun = target.node();
     let is_candidate = |member: &&Member| begun.as_ref().is_none_or(|begun| member.name == *begun);
     let candidates: Vec<&Member> = members.iter().copied().filter(is_candidate).collect();
@@ -247,7 +222,7 @@ pub(crate) async fn export_from(
 async fn fill(
     cluster: &Cluster,
     candidates: &[&Member],
-    target: &mut Target,
+    target: &mut ExportFile,
     options: &Options,
     progress: Progress<'_>,
 ) -> Result<String, Error> {
@@ -314,7 +289,7 @@ async fn copy(
     cluster: &Cluster,
     node: &str,
     mut stream: Streaming<ExportEvidenceResponse>,
-    target: &mut Target,
+    target: &mut ExportFile,
     progress: Progress<'_>,
 ) -> Result<(), Error> {
     let wrong = |reason: String| Error::Log { node: node.to_owned(), reason };

@@ -8,23 +8,23 @@
 //!   (`sections_and_spilling_change_no_report`).
 
 mod export;
-mod holders;
+mod export_file;
 pub(crate) mod parallel;
+mod render;
+mod replicas;
 mod report;
-mod show;
 mod spill;
-mod target;
 mod time;
 mod trust_file;
 mod verify;
 
 pub(crate) use export::export_from;
-pub use export::{Error, Exported, Options, Progress, export};
-pub use holders::Gap;
-pub(crate) use holders::{Extent, Holders, is_archived};
-pub use report::{Checked, FindingLine, Log, Report, Vouched};
-pub use show::table;
-pub(crate) use show::{findings_text, numbered};
+pub use export::{Error, ExportSummary, Options, Progress, export};
+pub use render::table;
+pub(crate) use render::{findings_text, numbered};
+pub use replicas::IncompleteEpoch;
+pub(crate) use replicas::{EpochExtent, EpochReplicas, is_archived};
+pub use report::{CheckCount, Checkpoint, FindingLine, Log, Report};
 pub use time::parse_time;
 pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST, keep as keep_trust};

@@ -24,7 +24,7 @@ pub struct Report {
     /// What the file is of; null if it was not read at all.
     pub log: Option<Log>,
     /// What was checked.
-    pub checked: Vec<Checked>,
+    pub checked: Vec<CheckCount>,
     /// How many findings there are.
     pub findings_count: u64,
     /// The first of them.
@@ -38,7 +38,6 @@ pub struct Report {
 /// What a file is of.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Log {
-    /// The node.
     pub node: String,
     /// The epoch of the view.
     pub epoch: u32,
@@ -46,23 +45,18 @@ pub struct Log {
     pub from_size: u64,
     /// Size of the log after the last.
     pub size: u64,
-    /// Its root.
     pub root: String,
     /// Sequence of the last entry.
     pub sequence: u64,
     /// Its time; null if there is none.
     pub time: Option<String>,
     /// The newest log in the file that a quorum has signed.
-    pub vouched: Option<Vouched>,
-    /// Exchanges.
+    pub vouched: Option<Checkpoint>,
     pub exchanges: u64,
     /// Of them, by their last leaf.
     pub released: u64,
-    /// Likewise.
     pub withdrawn: u64,
-    /// Likewise.
     pub refused: u64,
-    /// Likewise.
     pub expired: u64,
     /// Exchanges whose last leaf has neither the votes of a quorum nor a token in the file.
     pub open: u64,
@@ -74,14 +68,12 @@ pub struct Log {
     pub unproven: u64,
 }
 
-/// A log that a quorum has signed.
+/// A log size and root that a quorum has signed.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Vouched {
+pub struct Checkpoint {
     /// Sequence of its last entry.
     pub sequence: u64,
-    /// Its size.
     pub size: u64,
-    /// Its root.
     pub root: String,
     /// How many members signed it.
     pub members: usize,
@@ -89,7 +81,7 @@ pub struct Vouched {
 
 /// What was checked, and how many.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Checked {
+pub struct CheckCount {
     /// The check, in a word.
     pub check: &'static str,
     /// How many things were looked at.
@@ -103,13 +95,11 @@ pub struct Checked {
 /// A finding.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct FindingLine {
-    /// The check.
     pub check: &'static str,
     /// The entry's sequence, where that is known.
     pub sequence: Option<u64>,
     /// The leaf's index in the log.
     pub index: Option<u64>,
-    /// The exchange.
     pub exchange: Option<String>,
     /// What was expected, and what found.
     pub problem: String,
@@ -185,7 +175,7 @@ impl Log {
             root: verified.log.root().to_string(),
             sequence: verified.sequence,
             time: (counts.entries > 0).then(|| verified.time.to_string()),
-            vouched: verified.vouched.map(|vouched| Vouched {
+            vouched: verified.vouched.map(|vouched| Checkpoint {
                 sequence: vouched.sequence,
                 size: vouched.size,
                 root: vouched.root.to_string(),
@@ -204,7 +194,7 @@ impl Log {
     }
 }
 
-fn checked(verified: &Verified) -> Vec<Checked> {
+fn checked(verified: &Verified) -> Vec<CheckCount> {
     let counts = &verified.counts;
     let rows = [
         (Check::Order, counts.entries, "entries and their timestamps are in order"),
@@ -226,7 +216,7 @@ fn checked(verified: &Verified) -> Vec<Checked> {
     ];
     let rows = rows.map(|(check, count, what)| {
         let findings = verified.findings.first.iter().filter(|finding| finding.check == check).count();
-        Checked { check: check.word(), count, what, findings: findings as u64 }
+        CheckCount { check: check.word(), count, what, findings: findings as u64 }
     });
     rows.into()
 }

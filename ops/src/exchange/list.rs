@@ -14,7 +14,7 @@ const PAGE: u32 = 500;
 
 /// What to list.
 #[derive(Clone, Debug, Default)]
-pub struct List {
+pub struct ListFilter {
     /// The node's name; none: the first that answers.
     pub node: Option<String>,
     /// Only those with neither a token nor a certificate.
@@ -33,7 +33,7 @@ pub struct List {
 
 /// Serialised, the JSON form of `fairpostctl exchange list`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Listed {
+pub struct ExchangeList {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
@@ -43,21 +43,19 @@ pub struct Listed {
     /// The epoch of that ledger. Past epochs are not listed.
     pub epoch: u32,
     /// The exchanges, in the order of the evidence log.
-    pub exchanges: Vec<Line>,
+    pub exchanges: Vec<ExchangeRow>,
     /// Where to go on; null at the end.
     pub cursor: Option<String>,
 }
 
 /// An exchange in a line.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Line {
+pub struct ExchangeRow {
     /// Its id.
     pub exchange: String,
     /// Index of its leaf.
     pub index: u64,
-    /// Its round.
     pub round: u32,
-    /// The verdict.
     pub verdict: Option<&'static str>,
     /// The leaf's time.
     pub recorded: Option<String>,
@@ -72,7 +70,7 @@ pub struct Line {
 /// # Errors
 ///
 /// In words, with whether it helps to ask again.
-pub async fn list(cluster: &Cluster, list: &List) -> Result<Listed, (String, bool)> {
+pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<ExchangeList, (String, bool)> {
     let (view, patience) = (cluster.view(), cluster.patience);
     let named = |name: &str| match view.member_by_name(name) {
         Some((_, member)) => Ok(vec![member]),
@@ -118,14 +116,14 @@ pub async fn list(cluster: &Cluster, list: &List) -> Result<Listed, (String, boo
                     break;
                 }
             };
-            exchanges.extend(answer.exchanges.iter().map(Line::new));
+            exchanges.extend(answer.exchanges.iter().map(ExchangeRow::new));
             // The log only grows, and so does the place in it.
             if !answer.cursor.is_empty() && answer.cursor <= cursor {
                 return Err((format!("the listing from {} makes no progress", member.name), true));
             }
             cursor = answer.cursor;
             if cursor.is_empty() || exchanges.len() >= list.limit as usize {
-                return Ok(Listed {
+                return Ok(ExchangeList {
                     version: VERSION,
                     cluster: view.cluster().to_string(),
                     node: member.name.clone(),
@@ -139,7 +137,7 @@ pub async fn list(cluster: &Cluster, list: &List) -> Result<Listed, (String, boo
     Err((format!("no server answers: {}", silent.join(", ")), true))
 }
 
-impl Line {
+impl ExchangeRow {
     fn new(summary: &ExchangeSummary) -> Self {
         Self {
             exchange: hex::encode(&summary.exchange),

@@ -5,12 +5,12 @@
 //! on demand, by the server that is asked.
 
 mod list;
+mod render;
 mod show;
-mod table;
 
-pub use list::{List, Listed, list};
-pub use show::{NodeView, Outcome, Round, Show, show};
-pub use table::{list_table, show_table};
+pub use list::{ExchangeList, ListFilter, list};
+pub use render::{list_table, show_table};
+pub use show::{ExchangeReport, NodeView, Outcome, Round, show};
 
 use fairpost_api::v1::ExchangeStage;
 use fairpost_proto::ids::Verdict;

@@ -8,13 +8,13 @@ use fairpost_proto::view::{Member, View};
 use serde::Serialize;
 
 use super::{VERSION, stage, verdict};
-use crate::blame::{Unreached, answers, printable, unreached};
-use crate::cluster::{Cluster, Said, Stranger};
-use crate::evidence::Holders;
+use crate::blame::{UnreachableServer, answers, printable, unreached};
+use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
+use crate::evidence::EpochReplicas;
 
 /// Serialised, the JSON form of `fairpostctl exchange show`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Show {
+pub struct ExchangeReport {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
@@ -36,17 +36,15 @@ pub struct Show {
     /// How they differ, in words.
     pub differences: Vec<String>,
     /// Nodes that did not answer.
-    pub unreached: Vec<Unreached>,
+    pub unreached: Vec<UnreachableServer>,
 }
 
 /// What one node says.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct NodeView {
-    /// The node.
     pub node: String,
     /// How far the exchange has come there: "unknown", "seen", "recorded", "certified", "decided".
     pub stage: &'static str,
-    /// Its rounds.
     pub rounds: Vec<Round>,
     /// "CMP1" or "CMP2"; null where the signed statements are not there.
     pub protocol: Option<String>,
@@ -56,7 +54,6 @@ pub struct NodeView {
     pub expires: Option<String>,
     /// The sender's address, if it was asked for.
     pub sender: Option<String>,
-    /// The recipient's.
     pub recipient: Option<String>,
     /// Bytes of the signed statements.
     pub kept_bytes: u64,
@@ -75,7 +72,6 @@ pub struct NodeView {
 pub struct Round {
     /// Its number, from 1.
     pub round: u32,
-    /// The verdict.
     pub verdict: Option<&'static str>,
     /// The leaf's index in the evidence log.
     pub index: u64,
@@ -131,14 +127,18 @@ impl Outcome {
 /// # Errors
 ///
 /// If they refuse the operator's key.
-pub async fn show(cluster: &Cluster, exchange: &ExchangeId, addresses: bool) -> Result<Show, Stranger> {
+pub async fn show(
+    cluster: &Cluster,
+    exchange: &ExchangeId,
+    addresses: bool,
+) -> Result<ExchangeReport, OperatorKeyRejected> {
     let mut said = ask(cluster, exchange, addresses).await?;
     let newest = cluster.view().epoch();
     if newest == 0 || answers(&said).any(|(_, details)| details.stage() > ExchangeStage::Unknown) {
-        return Ok(Show::new(cluster.view(), exchange, &said));
+        return Ok(ExchangeReport::new(cluster.view(), exchange, &said));
     }
     // Versions before 0.2.0 search only their own epoch, and don't say so.
-    let holders = Holders::ask(cluster).await?;
+    let holders = EpochReplicas::ask(cluster).await?;
     for (node, answer) in &mut said {
         if let Ok(details) = answer
             && !holders.has_history(node)
@@ -146,15 +146,15 @@ pub async fn show(cluster: &Cluster, exchange: &ExchangeId, addresses: bool) -> 
             details.missing_epochs = (0..newest).collect();
         }
     }
-    let mut show = Show::new(cluster.view(), exchange, &said);
+    let mut show = ExchangeReport::new(cluster.view(), exchange, &said);
     // The servers of an epoch that no member holds may still run.
     for former in show.missing_epochs.clone().into_iter().rev().filter_map(|epoch| cluster.at(epoch)) {
         let epoch = former.view().epoch();
         let said = ask(&former, exchange, addresses).await.unwrap_or_default();
         if answers(&said).any(|(_, details)| !details.rounds.is_empty()) {
             show.missing_epochs.retain(|missing| *missing != epoch);
-            let found = Show::new(former.view(), exchange, &said);
-            return Ok(Show {
+            let found = ExchangeReport::new(former.view(), exchange, &said);
+            return Ok(ExchangeReport {
                 epoch: found.epoch.or(Some(epoch)),
                 missing_epochs: show.missing_epochs,
                 ..found
@@ -168,7 +168,7 @@ async fn ask(
     cluster: &Cluster,
     exchange: &ExchangeId,
     addresses: bool,
-) -> Result<Vec<Said<ExchangeDetails>>, Stranger> {
+) -> Result<Vec<MemberResponse<ExchangeDetails>>, OperatorKeyRejected> {
     let connect = |member: &Member| cluster.audit(member);
     cluster
         .each_with(connect, async |mut client| {
@@ -178,9 +178,9 @@ async fn ask(
         .await
 }
 
-impl Show {
+impl ExchangeReport {
     /// What these answers amount to.
-    pub fn new(view: &View, exchange: &ExchangeId, said: &[Said<ExchangeDetails>]) -> Self {
+    pub fn new(view: &View, exchange: &ExchangeId, said: &[MemberResponse<ExchangeDetails>]) -> Self {
         let answers: Vec<(&str, &ExchangeDetails)> = answers(said).collect();
         let epoch = answers.iter().filter_map(|(_, details)| details.epoch).max();
         let is_unsearched =

@@ -55,11 +55,11 @@ fn unknown() -> ExchangeDetails {
 }
 
 /// What four answers amount to; none: no answer.
-fn shown(answers: [Option<ExchangeDetails>; 4]) -> Show {
+fn shown(answers: [Option<ExchangeDetails>; 4]) -> ExchangeReport {
     let said = answers.into_iter().zip(1..).map(|(answer, number)| {
         (format!("n{number}"), answer.ok_or_else(|| "connection refused".to_owned()))
     });
-    Show::new(&view(), &ExchangeId::new([7; 32]), &said.collect::<Vec<_>>())
+    ExchangeReport::new(&view(), &ExchangeId::new([7; 32]), &said.collect::<Vec<_>>())
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn what_a_node_says_steers_no_terminal() {
 fn epochs_that_nobody_could_search_are_named() {
     let show = |answers: [ExchangeDetails; 2]| {
         let said: Vec<_> = names(&[1, 2]).into_iter().zip(answers.map(Ok)).collect();
-        Show::new(&view(), &ExchangeId::new([7; 32]), &said)
+        ExchangeReport::new(&view(), &ExchangeId::new([7; 32]), &said)
     };
     let lacking =
         |epochs: &[u32]| ExchangeDetails { missing_epochs: epochs.to_vec(), ..ExchangeDetails::default() };

@@ -9,11 +9,11 @@ use fairpost_api::platform;
 use super::Error;
 
 /// What was created, newest last.
-pub(crate) struct Files {
+pub(crate) struct CreatedFiles {
     created: Vec<PathBuf>,
 }
 
-impl Files {
+impl CreatedFiles {
     /// For the folder `root`, which must be empty or not exist.
     pub(crate) fn in_empty(root: &Path) -> Result<Self, Error> {
         let io = |source| Error::Io { path: root.to_owned(), source };
@@ -57,7 +57,7 @@ impl Files {
     }
 }
 
-impl Drop for Files {
+impl Drop for CreatedFiles {
     fn drop(&mut self) {
         for path in self.created.iter().rev() {
             // Best effort: the error that brought us here is the one to report.

@@ -16,9 +16,9 @@
 //!
 //! # Guarantees
 //!
-//! - Existing files are never touched: if the directory is not empty, nothing is created (`Files::in_empty`; test
+//! - Existing files are never touched: if the directory is not empty, nothing is created (`CreatedFiles::in_empty`; test
 //!   `a_second_init_is_refused_and_changes_nothing`).
-//! - A failure removes the files created so far ([`Made`] exists only for a complete cluster; test
+//! - A failure removes the files created so far ([`CreatedCluster`] exists only for a complete cluster; test
 //!   `a_failed_init_leaves_nothing_behind`).
 //! - The proposal is read back and validated as a server would.
 
@@ -42,7 +42,7 @@ use fairpost_proto::quorum::{self, Quorum};
 use fairpost_proto::view::Parameters;
 use rand::rngs::OsRng;
 
-pub(crate) use self::files::Files;
+pub(crate) use self::files::CreatedFiles;
 use crate::node::{self, CONFIG};
 use crate::operator;
 
@@ -88,7 +88,6 @@ pub enum Error {
          one first"
     )]
     NotEmpty {
-        /// The folder.
         folder: PathBuf,
         /// One of the things in it.
         found: String,
@@ -98,7 +97,6 @@ pub enum Error {
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// What the system says.
         source: std::io::Error,
     },
     /// The proposal would not be valid.
@@ -109,18 +107,12 @@ pub enum Error {
     Approval(#[from] approval::Error),
     /// A file is no armored block.
     #[error("{path}: {source}")]
-    Armor {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: armor::Error,
-    },
+    Armor { path: PathBuf, source: armor::Error },
     /// A node's address is none.
     #[error("{address:?} is not a valid address: {source}; expected host:port, such as n1.example.org:7400")]
     Address {
         /// What was given.
         address: String,
-        /// What is wrong with it.
         source: TargetError,
     },
     /// Name or address can't stand on a card.
@@ -128,12 +120,7 @@ pub enum Error {
     Card(#[from] node_card::Error),
     /// A file is no node's card.
     #[error("{path}: {source}")]
-    CardFile {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: node_card::Error,
-    },
+    CardFile { path: PathBuf, source: node_card::Error },
     /// The development CA can't be made.
     #[error("the development CA: {0}")]
     Ca(#[from] ca::Error),
@@ -160,12 +147,7 @@ pub enum Error {
     Trust(#[from] fairpost::trust::Error),
     /// A configuration can't be written down.
     #[error("the configuration of {name}: {problem}")]
-    Config {
-        /// The node.
-        name: String,
-        /// What is wrong.
-        problem: String,
-    },
+    Config { name: String, problem: String },
 }
 
 /// What cluster to make.
@@ -207,8 +189,7 @@ impl Options {
 
 /// A cluster that was made.
 #[derive(Clone, Debug)]
-pub struct Made {
-    /// Its folder.
+pub struct CreatedCluster {
     pub folder: PathBuf,
     /// The digest of its proposal.
     pub proposal: Digest,
@@ -221,7 +202,6 @@ pub struct Made {
 /// A node that was made.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Its name.
     pub name: String,
     /// Where it serves gRPC.
     pub listen: SocketAddr,
@@ -232,7 +212,7 @@ pub struct Node {
 }
 
 /// Makes all of the cluster but its key.
-pub fn run(options: &Options, now: Timestamp) -> Result<Made, Error> {
+pub fn run(options: &Options, now: Timestamp) -> Result<CreatedCluster, Error> {
     let faults = options.faults.unwrap_or(Quorum::most_faults(options.nodes));
     let quorum = Quorum::new(options.nodes, faults)?;
     let (expected, found) = (options.nodes, options.hosts.len());
@@ -244,7 +224,7 @@ pub fn run(options: &Options, now: Timestamp) -> Result<Made, Error> {
         return Err(Error::Host { host: *host });
     }
     let nodes = plan(options)?;
-    let mut files = files::Files::in_empty(&options.folder)?;
+    let mut files = files::CreatedFiles::in_empty(&options.folder)?;
     let made = make(options, quorum, nodes, now, &mut files)?;
     files.keep();
     Ok(made)
@@ -279,8 +259,8 @@ fn make(
     quorum: Quorum,
     nodes: Vec<Node>,
     now: Timestamp,
-    files: &mut Files,
-) -> Result<Made, Error> {
+    files: &mut CreatedFiles,
+) -> Result<CreatedCluster, Error> {
     let root = &options.folder;
     let ca = files.folder(root.join("ca"))?;
     let anchor = Anchor::parse(ca::init(&ca, &format!("{} development CA", options.name), now)?)?;
@@ -290,7 +270,7 @@ fn make(
     for Node { name, listen, metrics, .. } in &nodes {
         let folder = files.folder(root.join(name))?;
         let (address, names) = (listen.to_string(), [listen.ip().to_string()]);
-        let new = node::New {
+        let new = node::NewServer {
             name,
             address: &address,
             listen: *listen,
@@ -314,14 +294,14 @@ fn make(
     approved.approve(&key)?;
     // Last, so that a folder with a proposal is a complete one.
     let path = files.file(root, PROPOSAL);
-    Files::public(&path, &armor::encode(armor::PROPOSAL, &approved.to_bytes()))?;
+    CreatedFiles::public(&path, &armor::encode(armor::PROPOSAL, &approved.to_bytes()))?;
     let problem = |problem: String| Error::Config { name: options.name.clone(), problem };
     fairpost_node::ceremony::read_proposal(&path).map_err(problem)?.agreed()?;
     for node in &nodes {
         Config::load(&node.config)
             .map_err(|error| Error::Config { name: node.name.clone(), problem: error.to_string() })?;
     }
-    Ok(Made { folder: root.clone(), proposal: approved.proposal().digest(), quorum, nodes })
+    Ok(CreatedCluster { folder: root.clone(), proposal: approved.proposal().digest(), quorum, nodes })
 }
 
 impl Error {

@@ -5,9 +5,9 @@
 //! own status page; this module only queries and formats.
 
 mod probe;
-mod show;
+mod render;
 
 pub use fairpost_node::telemetry::assess::{Answer, Members, Node, Probe, Report, Share, State};
 pub(crate) use fairpost_node::telemetry::assess::{ailment, authority, explain};
 pub use probe::{probe, report, survey};
-pub use show::{line, table};
+pub use render::{line, table};

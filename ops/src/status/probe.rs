@@ -9,7 +9,7 @@ use fairpost_node::telemetry::assess::{Answer, Probe, Report};
 use fairpost_proto::view::Member;
 use tonic::transport::Channel;
 
-use crate::cluster::{Cluster, Stranger};
+use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::operator;
 
 /// How all members are, as far as they answer.
@@ -17,7 +17,7 @@ use crate::operator;
 /// # Errors
 ///
 /// As [`probe`].
-pub async fn report(cluster: &Cluster) -> Result<Report, Stranger> {
+pub async fn report(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     Ok(Report::new(cluster.view(), &probe(cluster).await?, operator::now()))
 }
 
@@ -26,7 +26,7 @@ pub async fn report(cluster: &Cluster) -> Result<Report, Stranger> {
 /// # Errors
 ///
 /// As [`probe`].
-pub async fn survey(cluster: &Cluster) -> Result<Report, Stranger> {
+pub async fn survey(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     let probes = probe(cluster).await?;
     // Version 0.1.0-2 runs the epoch before as a server of its own, and only that one knows how it is.
     let runs_before = probes
@@ -51,7 +51,7 @@ pub async fn survey(cluster: &Cluster) -> Result<Report, Stranger> {
 /// # Errors
 ///
 /// If they refuse the operator's key: that says nothing about the cluster.
-pub async fn probe(cluster: &Cluster) -> Result<Vec<Probe>, Stranger> {
+pub async fn probe(cluster: &Cluster) -> Result<Vec<Probe>, OperatorKeyRejected> {
     let connect = |member: &Member| {
         cluster.admin(member).map(|client| client.max_decoding_message_size(limits::STATUS))
     };

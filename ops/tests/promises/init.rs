@@ -15,7 +15,7 @@ use fairpost_ops::{node, proposal, settings};
 use fairpost_proto::ids::Span;
 use fairpost_proto::proposal::Proposal;
 
-fn run(options: &Options) -> Result<init::Made, Error> {
+fn run(options: &Options) -> Result<init::CreatedCluster, Error> {
     init::run(options, operator::now())
 }
 

@@ -15,9 +15,9 @@ use crate::operator::now;
 /// So many records are verified together.
 const BATCH: usize = 256;
 
-/// What came of a file.
+/// The result of verifying a file of verdict records.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedRecords {
     /// How many records are valid, up to the first problem.
     pub(crate) records: u64,
     /// Whether they stand in for the epoch's log.
@@ -30,8 +30,8 @@ pub(crate) fn verify(
     path: &Path,
     trust: &Trust,
     mut each: impl FnMut(&VerdictRecord),
-) -> Result<Verified, Error> {
-    let mut verified = Verified::default();
+) -> Result<VerifiedRecords, Error> {
+    let mut verified = VerifiedRecords::default();
     let outcome = Reader::open(path).and_then(|mut reader| {
         let (header, newest) = (reader.header, trust.view().epoch());
         if header.cluster != trust.cluster() {
@@ -79,7 +79,7 @@ pub(crate) fn verify(
     });
     match outcome {
         Ok(()) => Ok(verified),
-        Err(Error::Records { problem, .. }) => Ok(Verified { problem: Some(problem), ..verified }),
+        Err(Error::Records { problem, .. }) => Ok(VerifiedRecords { problem: Some(problem), ..verified }),
         Err(other) => Err(other),
     }
 }

@@ -9,28 +9,30 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Code;
 
-use super::{Done, Error, Nodes, People, Prepared, Work, explain, is_passing};
+use super::{
+    CompletedExchange, Error, PreparedExchange, ServerConnections, TestUsers, WorkQueue, explain, is_passing,
+};
 
 /// How often arrivals are sent, and how many at most: answers have to be read in between.
 const TICK: Duration = Duration::from_millis(1);
 const BURST: usize = 64;
 
 enum Attempt<'a> {
-    Answered(Done),
+    Answered(CompletedExchange),
     /// The exchange is still unused.
-    Shed(usize, &'a Prepared),
+    Shed(usize, &'a PreparedExchange),
     Failed,
 }
 
-impl Nodes {
+impl ServerConnections {
     /// Offers so many exchanges a second until the work is stopped or done. Returns those that were answered.
     pub(in crate::bench) async fn offer(
         &self,
-        people: &People,
-        work: &Work<'_>,
+        people: &TestUsers,
+        work: &WorkQueue<'_>,
         rate: u32,
         proof: bool,
-    ) -> Result<Vec<Done>, Error> {
+    ) -> Result<Vec<CompletedExchange>, Error> {
         let (began, mut tick) = (Instant::now(), interval(TICK));
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut under_way, mut all) = (FuturesUnordered::new(), Vec::new());
@@ -64,9 +66,9 @@ impl Nodes {
     /// The latency counts from when the receipt was to arrive, also if this process sends it later.
     async fn attempt<'a>(
         &self,
-        people: &People,
-        work: &Work<'_>,
-        (place, exchange): (usize, &'a Prepared),
+        people: &TestUsers,
+        work: &WorkQueue<'_>,
+        (place, exchange): (usize, &'a PreparedExchange),
         (mut turn, arrived): (usize, Instant),
         proof: bool,
     ) -> Result<Attempt<'a>, Error> {
@@ -89,7 +91,7 @@ impl Nodes {
             Err(status) => return Err(self.fault(turn, Method::Redeem, exchange, explain(&status))),
         };
         work.answered.set(Instant::now());
-        let mut done = Done::new(place, arrived, self.token(turn, exchange, answer)?);
+        let mut done = CompletedExchange::new(place, arrived, self.token(turn, exchange, answer)?);
         if proof {
             self.prove(work, sender, exchange, &mut done, &mut turn).await?;
         }

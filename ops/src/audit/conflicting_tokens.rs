@@ -1,0 +1,85 @@
+//! Finds exchanges that have tokens for two verdicts, across all epochs and files.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::io::BufReader;
+use std::path::Path;
+
+use fairpost_proto::evidence_log::{EncodedToken, Reader, Record};
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::leaf::Leaf;
+use fairpost_proto::misconduct::{Act, Signature};
+use fairpost_proto::threshold::Token;
+use fairpost_proto::trust::Trust;
+use fairpost_proto::verify::check_token;
+
+use super::AuditInput;
+use crate::backup::records;
+
+#[derive(Default)]
+pub(super) struct Decided {
+    /// Exchanges with a token.
+    verdicts: HashMap<ExchangeId, Verdict>,
+    /// Exchanges with tokens for two verdicts, as some file says.
+    twice: HashSet<ExchangeId>,
+}
+
+impl Decided {
+    /// Notes that some file has a token for this leaf.
+    pub(super) fn add(&mut self, leaf: &Leaf) {
+        if *self.verdicts.entry(leaf.exchange).or_insert(leaf.verdict) != leaf.verdict {
+            self.twice.insert(leaf.exchange);
+        }
+    }
+
+    /// Reads the files again for two such tokens. One that is not the cluster's says nothing: whoever made the file
+    /// may have put it there.
+    pub(super) fn find_two<'s>(
+        &self,
+        trust: &Trust,
+        sources: impl Iterator<Item = &'s AuditInput>,
+    ) -> Option<Act> {
+        if self.twice.is_empty() {
+            return None;
+        }
+        let (cluster, key) = (trust.cluster(), trust.public_key());
+        let (mut found, mut both) = (HashMap::<ExchangeId, Signature>::new(), None);
+        let mut take = |Leaf { exchange, verdict, .. }: Leaf, token: EncodedToken| {
+            let held = found.get(&exchange).copied();
+            if both.is_none()
+                && self.twice.contains(&exchange)
+                && held.is_none_or(|held| held.verdict != verdict)
+                && let Ok(token) = Token::parse(&token)
+                && check_token(&key, cluster, verdict, exchange, &token).is_ok()
+            {
+                let signature = Signature { exchange, verdict, token };
+                both = held.map(|held| [held, signature]);
+                found.insert(exchange, signature);
+            }
+        };
+        sources.for_each(|source| each_token(&source.path, &mut take));
+        both.map(|both| Act::Tokens(Box::new(both)))
+    }
+}
+
+/// As far as the file can be read: what is wrong with it has been reported.
+fn each_token(path: &Path, take: &mut impl FnMut(Leaf, EncodedToken)) {
+    if records::is_named_so(path) {
+        let Ok(mut reader) = records::Reader::open(path) else { return };
+        while let Ok(Some(record)) = reader.next() {
+            take(record.leaf, record.token);
+        }
+        return;
+    }
+    let Ok(file) = File::open(path) else { return };
+    let (mut reader, mut leaves) = (Reader::new(BufReader::new(file)), Vec::new().into_iter());
+    while let Ok(Some(record)) = reader.next_encoded() {
+        match record {
+            Record::Entry(entry) => leaves = entry.leaves.into_iter(),
+            Record::Kept(kept) => {
+                leaves.next().zip(kept.token).into_iter().for_each(|(leaf, token)| take(leaf, token))
+            }
+            Record::Header(_) | Record::End(_) => {}
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Formats the audit report as text.
+
+use super::report::{AuditResult, AuditedEpoch, AuditedLog, Report};
+use crate::evidence::{findings_text, numbered};
+use crate::table;
+
+/// The whole report.
+pub fn table(report: &Report) -> String {
+    let mut text = format!("cluster   {}\n", report.cluster);
+    text.extend(report.epochs().map(epoch_text));
+    for convicted in &report.convicted {
+        text.push_str(&format!(
+            "\nCONVICTED {}: two {} for {}: {}; and {} (found in {})\n",
+            convicted.culprit,
+            convicted.kind,
+            convicted.subject,
+            convicted.first,
+            convicted.second,
+            convicted.found_in
+        ));
+        if let Some(file) = &convicted.file {
+            text.push_str(&format!("  proof in {file}\n"));
+        }
+    }
+    for blame in report.blames.iter().flatten() {
+        text.push_str(&format!(
+            "\n{} accuses {} of {}, {} times since {}: {}\n",
+            blame.node, blame.member, blame.kind, blame.count, blame.first, blame.subject
+        ));
+    }
+    for gap in &report.incomplete_epochs {
+        text.push_str(&format!("\nepoch {} is INCOMPLETE: {}\n", gap.epoch, gap.reason));
+    }
+    let mut audited: Vec<u32> = report.epochs().map(|epoch| epoch.epoch).collect();
+    audited.reverse();
+    let mut scope = numbered(&audited);
+    if !report.skipped_epochs.is_empty() {
+        scope.push_str(&format!("; not audited: {}", numbered(&report.skipped_epochs)));
+    }
+    let has_unproven = report.epochs().flat_map(|epoch| &epoch.logs).any(|log| unproven(log) > 0);
+    text.push_str(&match report.state {
+        AuditResult::Clean if has_unproven => {
+            format!("\nclean: all logs agree, and no errors were found in them ({scope})\n")
+        }
+        AuditResult::Clean => format!("\nclean: all logs are valid and agree ({scope})\n"),
+        AuditResult::Incomplete => {
+            "\nincomplete: the logs that could be fetched and compared are valid and agree\n".to_owned()
+        }
+        AuditResult::Invalid => "\nINVALID: see above\n".to_owned(),
+        AuditResult::Unreached => "\nno server answered\n".to_owned(),
+    });
+    text
+}
+
+fn epoch_text(epoch: &AuditedEpoch) -> String {
+    let mut text = format!(
+        "\nepoch     {}\nlogs      {} read and compared up to size {}\n",
+        epoch.epoch,
+        epoch.logs.len(),
+        epoch.compared_size
+    );
+    if !epoch.not_held_by.is_empty() {
+        text.push_str(&format!("no copy   on {}\n", epoch.not_held_by.join(", ")));
+    }
+    let head = [
+        "LOG",
+        "SIZE",
+        "BEHIND",
+        "EXCHANGES",
+        "OPEN",
+        "LATER ROUNDS",
+        "TOKENS",
+        "VOUCHED",
+        "FINDINGS",
+        "NOTES",
+        "ROOT",
+    ];
+    let mut rows = vec![head.map(str::to_owned)];
+    rows.extend(epoch.logs.iter().map(row));
+    if !epoch.logs.is_empty() {
+        text.push('\n');
+        text.push_str(&table::text(rows));
+    }
+    for records in &epoch.records {
+        let (name, count) = (&records.name, records.records);
+        text.push_str(&match &records.problem {
+            None => format!("{name} has {count} verdict records, all valid\n"),
+            Some(problem) => format!("the verdict records of {name} are NOT valid: {problem}\n"),
+        });
+    }
+    for log in &epoch.logs {
+        let verification = &log.verification;
+        let found = findings_text("finding", &verification.findings, verification.findings_count)
+            + &findings_text("note", &verification.notes, verification.notes_count);
+        if !found.is_empty() {
+            text.push_str(&format!("\nlog of {}:{found}", log.name));
+        }
+        if let Some(problem) = &verification.problem {
+            text.push_str(&format!("\n{} could not be read to the end: {problem}\n", log.name));
+        }
+        let unproven = unproven(log);
+        if unproven > 0 {
+            text.push_str(&format!(
+                "\nthe log of {} has {unproven} leaves that no signature covers\n",
+                log.name
+            ));
+        }
+        if log.apart {
+            let from = verification.log.as_ref().map_or(0, |log| log.from_size);
+            text.push_str(&format!(
+                "\nthe log of {} starts at size {from}, and no other log is long enough to compare it with\n",
+                log.name
+            ));
+        }
+    }
+    for parting in &epoch.partings {
+        let index = parting.index.map(|index| format!(", leaf {index}")).unwrap_or_default();
+        text.push_str(&format!("\nthe logs diverge at entry {}{index}:\n", parting.sequence));
+        for group in &parting.groups {
+            let quorum = if group.quorum { "a quorum" } else { "no quorum" };
+            text.push_str(&format!(
+                "  {}: size {}, root {}, signed by {} members ({quorum})\n",
+                group.logs.join(", "),
+                group.size,
+                group.root,
+                group.signed_by
+            ));
+        }
+    }
+    if epoch.parted_entries > 0 {
+        text.push_str(&format!("{} entries differ\n", epoch.parted_entries));
+    }
+    for log in &epoch.logs {
+        if let Some(since) = &log.kept_since {
+            text.push_str(&format!(
+                "\nthe log of {} was not fetched again: it has been in the directory since {since}\n",
+                log.name
+            ));
+        }
+    }
+    for missing in &epoch.missing {
+        text.push_str(&format!("\nthe log of {} could not be fetched: {}\n", missing.node, missing.reason));
+    }
+    text
+}
+
+/// How many leaves are the node's word alone.
+fn unproven(log: &AuditedLog) -> u64 {
+    log.verification.log.as_ref().map_or(0, |log| log.unproven)
+}
+
+fn row(log: &AuditedLog) -> [String; 11] {
+    let verification = &log.verification;
+    let dash = || "-".to_owned();
+    let Some(read) = &verification.log else {
+        return std::array::from_fn(|column| if column == 0 { log.name.clone() } else { dash() });
+    };
+    let tokens = verification.checked.iter().find(|row| row.check == "token").map_or(0, |row| row.count);
+    let vouched = read.vouched.as_ref().map_or_else(dash, |it| format!("{} by {}", it.size, it.members));
+    [
+        log.name.clone(),
+        read.size.to_string(),
+        log.behind.to_string(),
+        read.exchanges.to_string(),
+        read.open.to_string(),
+        read.later_rounds.to_string(),
+        tokens.to_string(),
+        vouched,
+        verification.findings_count.to_string(),
+        verification.notes_count.to_string(),
+        read.root.clone(),
+    ]
+}

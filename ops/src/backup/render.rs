@@ -1,0 +1,99 @@
+//! Formats backup reports as text.
+
+use std::path::Path;
+
+use super::save::SavedEpoch;
+use super::segments::{file_name, parts};
+use super::verify::Report;
+use super::{Error, records};
+use crate::table;
+
+/// What there is in this directory, as the files themselves say.
+///
+/// # Errors
+///
+/// If a file does not begin as its kind does.
+pub fn listed(folder: &Path) -> Result<String, Error> {
+    let mut rows = vec![["EPOCH", "FROM LEAF", "TO", "BYTES", "SERVER", "FILE"].map(str::to_owned)];
+    rows.extend(parts(folder)?.iter().map(|part| {
+        let (header, from) = (&part.header, part.from());
+        let numbers =
+            [u64::from(header.epoch), from, header.size, part.bytes].map(|number| number.to_string());
+        let [epoch, from, to, bytes] = numbers;
+        [epoch, from, to, bytes, header.node.clone(), file_name(&part.path)]
+    }));
+    for (epoch, path) in records::files(folder)? {
+        let bytes = path.metadata().map_err(|source| Error::Io { path: path.clone(), source })?.len();
+        rows.push([
+            epoch.to_string(),
+            "-".into(),
+            "-".into(),
+            bytes.to_string(),
+            "-".into(),
+            file_name(&path),
+        ]);
+    }
+    Ok(table::text(rows))
+}
+
+/// What was saved of one epoch.
+pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
+    let SavedEpoch { size, records, new, gap } = saved;
+    let mut text = String::new();
+    for file in new {
+        let (path, node, bytes) = (file.path.display(), &file.node, file.bytes);
+        text.push_str(&match file.leaves {
+            Some(new) => format!(
+                "{path}: {new} new leaves of epoch {epoch} from {node}, {size} in all; {bytes} bytes\n"
+            ),
+            None => {
+                format!("{path}: {records} verdict records of epoch {epoch} from {node}; {bytes} bytes\n")
+            }
+        });
+    }
+    if let Some(gap) = gap {
+        text.push_str(&format!("epoch {epoch} is INCOMPLETE: {}\n", gap.reason));
+    } else if new.is_empty() {
+        text.push_str(&format!(
+            "nothing is new: all {size} leaves{} of epoch {epoch} are already saved\n",
+            and(*records)
+        ));
+    }
+    text
+}
+
+fn and(records: u64) -> String {
+    if records == 0 { String::new() } else { format!(" and {records} verdict records") }
+}
+
+/// Whether all of it is valid, and what is missing.
+pub fn table(report: &Report) -> String {
+    let mut text = format!("cluster  {}\n\n", report.cluster);
+    let mut rows = vec![["FILE", "FROM LEAF", "TO", "HOLDS"].map(str::to_owned)];
+    for part in report.epochs.iter().flat_map(|epoch| &epoch.parts) {
+        let problem = part.problem.clone().unwrap_or_else(|| "yes".into());
+        let leaf = |index: u64| if part.records.is_some() { "-".to_owned() } else { index.to_string() };
+        rows.push([part.file.clone(), leaf(part.from), leaf(part.size), problem]);
+    }
+    text.push_str(&table::text(rows));
+    for epoch in &report.epochs {
+        let until = epoch.time.as_ref().map(|time| format!(", up to {time}")).unwrap_or_default();
+        text.push_str(&format!(
+            "\nepoch {}: {} leaves{}{until}",
+            epoch.epoch,
+            epoch.size,
+            and(epoch.records)
+        ));
+    }
+    for gap in &report.incomplete_epochs {
+        text.push_str(&format!("\nepoch {} is INCOMPLETE: {}", gap.epoch, gap.reason));
+    }
+    text.push_str(match (report.valid, report.complete) {
+        (true, true) => "\n\nthe backup is valid\n",
+        (true, false) => {
+            "\n\nincomplete: its files are valid, but epochs are missing. Run `fairpostctl backup save`\n"
+        }
+        (false, _) => "\n\nthe backup is NOT valid\n",
+    });
+    text
+}

@@ -1,0 +1,64 @@
+//! Samples the servers' resource use and metrics during a run.
+
+use std::time::Instant;
+
+use fairpost_api::tls::ChannelOptions;
+use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::{GetMetricsRequest, GetNodeStatusRequest, NodeStatus};
+use futures::future::try_join_all;
+use tonic::transport::Channel;
+
+use super::percentiles::{self, Histograms};
+use crate::cluster::Cluster;
+use crate::operator;
+
+/// A member does not tell how it is.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// There is no connection to be had.
+    #[error(transparent)]
+    Operator(#[from] operator::Error),
+    /// It did not answer.
+    #[error("can't get the status of {name}: {problem}")]
+    Silent {
+        name: String,
+        /// What it said.
+        problem: String,
+    },
+}
+
+/// An operator's connections to all members.
+pub(super) struct MetricsSampler(Vec<(String, AdminClient<Channel>)>);
+
+/// One server's state at one moment.
+pub(super) struct ServerSample {
+    pub(super) at: Instant,
+    pub(super) status: NodeStatus,
+    pub(super) histograms: Histograms,
+}
+
+impl MetricsSampler {
+    pub(super) fn new(cluster: &Cluster) -> Result<Self, Error> {
+        let options = ChannelOptions { request_timeout: Some(cluster.patience), ..ChannelOptions::default() };
+        let clients = cluster.view().members().iter().map(|member| {
+            Ok((member.name.clone(), AdminClient::new(cluster.operator.channel(member, options)?)))
+        });
+        Ok(Self(clients.collect::<Result<_, Error>>()?))
+    }
+
+    /// Looks at all nodes at once; one look each, in the view's order.
+    pub(super) async fn look(&self) -> Result<Vec<ServerSample>, Error> {
+        try_join_all(self.0.iter().map(|(name, client)| async move {
+            let silent = |status: tonic::Status| Error::Silent {
+                name: name.clone(),
+                problem: format!("{:?}: {}", status.code(), status.message()),
+            };
+            let mut client = client.clone();
+            let status = client.get_node_status(GetNodeStatusRequest {}).await.map_err(silent)?.into_inner();
+            let at = Instant::now();
+            let metrics = client.get_metrics(GetMetricsRequest {}).await.map_err(silent)?.into_inner();
+            Ok(ServerSample { at, status, histograms: numbers::parse(&metrics.prometheus) })
+        }))
+        .await
+    }
+}

@@ -1,0 +1,144 @@
+//! Options that select the cluster and the operator key.
+
+use std::env;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use fairpost_ops::cluster::{Cluster, newest_trust};
+use fairpost_ops::settings;
+use fairpost_proto::trust::Trust;
+
+use super::{ExitError, block_on};
+
+/// How long what one member does is waited for.
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long whoever looks at a screen waits for a member that may be down.
+const GLANCE: Duration = Duration::from_millis(1200);
+
+/// Options that select the cluster, the operator key and the request timeout.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterArgs {
+    #[command(flatten)]
+    pub(crate) files: ClusterFileArgs,
+    /// How long to wait for a member's answer, in seconds, such as 0.5 [default: 3; for status and health 1.2].
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    timeout: Option<Duration>,
+}
+
+/// A time in seconds, with a fraction.
+fn seconds(text: &str) -> Result<Duration, String> {
+    let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of seconds"))?;
+    if !(0.05..=300.0).contains(&seconds) {
+        return Err(format!("{text} s; expected 0.05 to 300"));
+    }
+    Ok(Duration::from_secs_f64(seconds))
+}
+
+impl ClusterArgs {
+    pub(crate) fn open(&self) -> anyhow::Result<Cluster> {
+        self.files.open(self.timeout.unwrap_or(DEFAULT_TIMEOUT))
+    }
+
+    /// The same for a look at how all are.
+    pub(crate) fn glance(&self) -> anyhow::Result<Cluster> {
+        self.files.open(self.timeout.unwrap_or(GLANCE))
+    }
+}
+
+/// Options that select the cluster and the operator key.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ClusterFileArgs {
+    /// A directory created by `fairpostctl init`, with the trust file and operator key [env: FAIRPOSTCTL_DIR].
+    #[arg(long, value_name = "DIR")]
+    pub(crate) dir: Option<PathBuf>,
+    /// The cluster's trust file, which lists its members and public keys [env: FAIRPOSTCTL_CLUSTER].
+    #[arg(long, value_name = "FILE")]
+    pub(crate) cluster: Option<PathBuf>,
+    /// The operator's private key file [env: FAIRPOSTCTL_OPERATOR].
+    #[arg(long, value_name = "FILE")]
+    pub(crate) operator: Option<PathBuf>,
+}
+
+impl ClusterFileArgs {
+    pub(crate) fn open(&self, patience: Duration) -> anyhow::Result<Cluster> {
+        let files = self.or_exported();
+        let cluster = Cluster::open(&files.trust()?, &files.operator()?, patience)?;
+        Ok(Cluster { trust: block_on(newest_trust(cluster.trust, patience))?, ..cluster })
+    }
+
+    /// The newest trust that the cluster of the trust file has.
+    pub(crate) fn newest_trust(&self) -> anyhow::Result<Trust> {
+        let trust = settings::read_trust(&self.or_exported().trust()?)?;
+        Ok(block_on(newest_trust(trust, DEFAULT_TIMEOUT))?)
+    }
+
+    /// With what the environment names where no flag does. Clap's own `env` takes a variable for a flag: one that was exported for
+    /// another cluster would win over --dir.
+    pub(crate) fn or_exported(&self) -> Self {
+        if self.dir.is_some() {
+            return self.clone();
+        }
+        let exported =
+            |variable: &str| env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
+        Self {
+            dir: exported("FAIRPOSTCTL_DIR"),
+            cluster: self.cluster.clone().or_else(|| exported("FAIRPOSTCTL_CLUSTER")),
+            operator: self.operator.clone().or_else(|| exported("FAIRPOSTCTL_OPERATOR")),
+        }
+    }
+
+    /// The trust file.
+    pub(crate) fn trust(&self) -> Result<PathBuf, ExitError> {
+        self.file("--cluster and --operator", self.cluster.as_ref(), "cluster.trust")
+    }
+
+    /// The operator's key.
+    pub(crate) fn operator(&self) -> Result<PathBuf, ExitError> {
+        self.file("--operator", self.operator.as_ref(), "operator/operator.key")
+    }
+
+    /// The file that was given, or else the one of this name in the folder; `flags` say what to name where there is neither.
+    pub(crate) fn file(
+        &self,
+        flags: &str,
+        given: Option<&PathBuf>,
+        name: &str,
+    ) -> Result<PathBuf, ExitError> {
+        let in_folder = || Some(self.dir.as_ref()?.join(name));
+        let file = given.cloned().or_else(in_folder);
+        file.ok_or_else(|| ExitError::usage(format!("specify --dir, or {flags}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Arguments {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+    }
+
+    #[test]
+    fn a_cluster_is_named_by_its_folder_or_by_two_files() {
+        let parse = |arguments: &[&str]| {
+            let files = Arguments::try_parse_from(["status"].iter().chain(arguments)).ok()?.files;
+            Some((files.trust().ok()?, files.operator().ok()?))
+        };
+        assert_eq!(
+            parse(&["--dir", "d"]),
+            Some(("d/cluster.trust".into(), "d/operator/operator.key".into()))
+        );
+        assert_eq!(parse(&["--cluster", "t", "--operator", "o"]), Some(("t".into(), "o".into())));
+        assert_eq!(
+            parse(&["--dir", "d", "--cluster", "t"]),
+            Some(("t".into(), "d/operator/operator.key".into()))
+        );
+        assert_eq!(parse(&["--cluster", "t"]), None);
+        assert_eq!(parse(&[]), None);
+    }
+}

@@ -1,0 +1,15 @@
+//! Code shared by several subcommands.
+
+mod cluster_args;
+mod exit_codes;
+mod output;
+mod runtime;
+mod server_args;
+
+pub(crate) use cluster_args::{ClusterArgs, ClusterFileArgs, DEFAULT_TIMEOUT};
+pub(crate) use exit_codes::{
+    DEGRADED, ERROR, ExitError, INTERRUPTED, INVALID, NO_QUORUM, TEMPORARY_FAILURE, USAGE,
+};
+pub(crate) use output::{OutputArgs, ProgressBar, json, print, tell};
+pub(crate) use runtime::{block_on, runtime, whole};
+pub(crate) use server_args::ServerArgs;

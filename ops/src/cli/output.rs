@@ -1,0 +1,96 @@
+//! Reports on standard output, and progress on standard error.
+
+use std::cell::Cell;
+use std::fmt::Display;
+use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
+use std::time::{Duration, Instant};
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+/// How often a progress bar is drawn at most.
+const DRAWN: Duration = Duration::from_millis(100);
+
+/// The `--output` option.
+#[derive(Debug, Args)]
+pub(crate) struct OutputArgs {
+    /// Output format. The JSON format is stable and versioned.
+    #[arg(short = 'o', long = "output", value_enum, default_value_t)]
+    format: Format,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum Format {
+    #[default]
+    Table,
+    Json,
+}
+
+impl OutputArgs {
+    /// Shows a report; `table` is its form for people.
+    pub(crate) fn show<T: Serialize>(
+        &self,
+        report: &T,
+        table: impl FnOnce(&T) -> String,
+    ) -> anyhow::Result<()> {
+        let text = if self.is_for_people() { table(report) } else { json(report)? };
+        Ok(print(&text)?)
+    }
+
+    pub(crate) fn is_for_people(&self) -> bool {
+        self.format == Format::Table
+    }
+}
+
+pub(crate) fn json<T: Serialize>(value: &T) -> serde_json::Result<String> {
+    Ok(serde_json::to_string_pretty(value)? + "\n")
+}
+
+/// Writes to standard output. Whoever closed it, as `head` does, has seen enough.
+pub(crate) fn print(text: &str) -> io::Result<()> {
+    match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
+}
+
+/// Says on standard error what is wrong. If nobody reads it, there is nobody to tell: `eprintln!` would panic.
+pub(crate) fn tell(problem: impl Display) {
+    let _ = writeln!(io::stderr(), "fairpostctl: {problem}");
+}
+
+/// A line on a terminal that says how far something is.
+pub(crate) struct ProgressBar {
+    shows: bool,
+    drawn: Cell<Option<Instant>>,
+}
+
+impl Default for ProgressBar {
+    fn default() -> Self {
+        Self { shows: io::stderr().is_terminal(), drawn: Cell::new(None) }
+    }
+}
+
+impl ProgressBar {
+    pub(crate) fn draw(&self, what: &str, done: u64, all: u64) {
+        let late = self.drawn.get().is_none_or(|drawn| drawn.elapsed() >= DRAWN);
+        if !self.shows || !late {
+            return;
+        }
+        self.drawn.set(Some(Instant::now()));
+        let _ = match done.saturating_mul(100).checked_div(all) {
+            Some(percent) => {
+                let percent = percent.min(100);
+                let filled = "#".repeat((percent / 5) as usize);
+                write!(io::stderr(), "\r\x1b[K{what} [{filled:<20}] {percent} %  {done} of {all} leaves")
+            }
+            None => write!(io::stderr(), "\r\x1b[K{what}: {done} leaves"),
+        };
+    }
+
+    pub(crate) fn clear(&self) {
+        if self.drawn.take().is_some() {
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        }
+    }
+}

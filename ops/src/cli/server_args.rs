@@ -1,0 +1,55 @@
+//! Options that select one server, local or remote, and the key to authenticate with.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use fairpost_ops::cluster::Cluster;
+use fairpost_ops::share::{AdminConnection, Error, LocalShare};
+use fairpost_ops::{local_epochs, member};
+
+use super::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE};
+
+/// Options that select one server, local or remote.
+#[derive(Debug, Args)]
+pub(crate) struct ServerArgs {
+    /// The configuration file of a server on this machine.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["dir", "cluster", "operator", "member"])]
+    pub(crate) config: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) files: ClusterFileArgs,
+    /// The member's name.
+    #[arg(long, value_name = "NAME", required_unless_present = "config")]
+    pub(crate) member: Option<String>,
+    /// How long to wait for the server, in seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=300))]
+    timeout: u64,
+}
+
+impl ServerArgs {
+    pub(crate) const fn patience(&self) -> Duration {
+        Duration::from_secs(self.timeout)
+    }
+
+    /// The node, wherever it is: on its own machine its identity key is enough.
+    pub(crate) fn door(&self) -> anyhow::Result<AdminConnection> {
+        match &self.config {
+            Some(config) => Ok(LocalShare::open(&local_epochs::newest(config)?, self.patience())?.door),
+            None => self.far(),
+        }
+    }
+
+    /// A node elsewhere.
+    pub(crate) fn far(&self) -> anyhow::Result<AdminConnection> {
+        let Cluster { trust, operator, patience } = self.files.open(self.patience())?;
+        let name = self.member.as_deref().unwrap_or_default();
+        let member = member::find(trust.view(), name).map_err(ExitError::usage)?;
+        Ok(AdminConnection::new(member, operator, patience))
+    }
+}
+
+impl From<Error> for ExitError {
+    fn from(error: Error) -> Self {
+        Self::new(if matches!(error, Error::Silent { .. }) { TEMPORARY_FAILURE } else { ERROR }, error)
+    }
+}

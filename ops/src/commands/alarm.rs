@@ -1,0 +1,112 @@
+//! `fairpostctl alarm`: list and acknowledge alarms.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::Parser;
+use fairpost_ops::alarm::{self, AcknowledgeRequest, List};
+use fairpost_ops::operator;
+use fairpost_ops::status::{self, State};
+use fairpost_proto::ids::{Span, Timestamp};
+
+use crate::RunCommand;
+use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on, print};
+
+/// Seconds in a day.
+const DAY: u64 = 86_400;
+
+/// List and acknowledge alarms.
+#[derive(Debug, Parser)]
+pub(crate) enum Alarm {
+    /// List active and acknowledged alarms.
+    #[command(after_help = "Example:\n  fairpostctl alarm list --dir demo\n\n\
+        Exit codes: 0 no unacknowledged alarm, 1 error, 2 at least one unacknowledged alarm, 64 wrong usage, 75 no \
+        server answered.")]
+    List {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Acknowledge an alarm for some days: it is shown as known, and `fairpostctl health --acknowledged` ignores it.
+    #[command(
+        after_help = "Examples:\n  fairpostctl alarm acknowledge --dir demo n4 --days 90 --comment \"its disks are \
+            gone\"\n  fairpostctl alarm acknowledge --dir demo n2 --alarm disk\n  \
+            fairpostctl alarm acknowledge --dir demo n4 --undo\n\n\
+            An acknowledgement covers one kind of alarm on one member; any other alarm still fires. The members \
+            store it, so\nall operators see it.\n\n\
+            Exit codes: 0 in effect, 1 error, 2 too few members stored it, 64 wrong usage, 75 no server answered."
+    )]
+    Acknowledge {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// The affected member; omit it for cluster-wide alarms.
+        member: Option<String>,
+        /// The alarm kind, as shown by `fairpostctl alarm list`; repeatable [default: all of the member's active
+        /// alarms].
+        #[arg(long, value_name = "KIND")]
+        alarm: Vec<String>,
+        /// How many days the acknowledgement lasts.
+        #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3650))]
+        days: u64,
+        /// A note for other operators, at most 200 characters.
+        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+        comment: String,
+        /// Remove the acknowledgement.
+        #[arg(long, conflicts_with_all = ["days", "comment"])]
+        undo: bool,
+    },
+}
+
+impl RunCommand for Alarm {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::List { cluster, output } => {
+                let report = block_on(status::survey(&cluster.glance()?))??;
+                let list = List::new(&report);
+                output.show(&list, List::table)?;
+                Ok(match report.state {
+                    State::Unreached => TEMPORARY_FAILURE.into(),
+                    _ if list.is_loud() => DEGRADED.into(),
+                    _ => ExitCode::SUCCESS,
+                })
+            }
+            Self::Acknowledge { cluster, member, alarm, days, comment, undo } => {
+                let report = block_on(status::survey(&cluster.glance()?))??;
+                let cluster = cluster.open()?;
+                let wanted =
+                    match AcknowledgeRequest::new(cluster.view(), &report, member.as_deref(), &alarm, undo) {
+                        Err(error @ alarm::Error::Nothing { .. }) => return Err(error.into()),
+                        wanted => wanted.map_err(ExitError::usage)?,
+                    };
+                let end = operator::now().plus(Span::from_seconds(days.saturating_mul(DAY)));
+                let until = if undo { Timestamp::EPOCH } else { end };
+                let said = block_on(wanted.acknowledge(&cluster, until, &comment))??;
+                for (node, answer) in &said {
+                    if let Err(problem) = answer {
+                        writeln!(
+                            io::stderr(),
+                            "fairpostctl: {node} did not store the acknowledgement: {problem}"
+                        )?;
+                    }
+                }
+                if said.iter().all(|(_, answer)| answer.is_err()) {
+                    return Ok(TEMPORARY_FAILURE.into());
+                }
+                if !alarm::counts(cluster.view(), &said) {
+                    let problem = "too few members stored the acknowledgement, so it is not in effect";
+                    return Err(ExitError::new(DEGRADED, problem).into());
+                }
+                let kinds: Vec<&str> = wanted.kinds.iter().map(|kind| kind.word()).collect();
+                let whose = member.map(|member| format!(" of {member}")).unwrap_or_default();
+                let done = if undo {
+                    "is no longer acknowledged".into()
+                } else {
+                    format!("is acknowledged for {days} days")
+                };
+                print(&format!("{}{whose} {done}\n", kinds.join(", ")))?;
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! `fairpostctl audit`: verify and compare all members' evidence logs.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use clap::Parser;
+use fairpost::interrupt;
+use fairpost_ops::audit::{self, AuditInput, LogDirectory, Report};
+use fairpost_ops::cluster::Cluster;
+use fairpost_ops::{blame, evidence, settings};
+
+use crate::RunCommand;
+use crate::cli::{
+    ClusterFileArgs, ExitError, OutputArgs, ProgressBar, TEMPORARY_FAILURE, block_on, json, print, runtime,
+    tell,
+};
+
+/// Verify and compare the evidence logs of all members and epochs.
+#[derive(Debug, Parser)]
+#[command(after_help = "Example:\n  fairpostctl audit --dir demo --proofs proofs --report audit.json\n  \
+    fairpostctl audit --cluster demo/cluster.trust --evidence n1.evidence n2.evidence\n\n\
+    Exit codes: 0 all logs are valid and agree, 1 error, 2 some logs could not be fetched or compared, an epoch is \
+    missing, or none was fetched, 4 a log is invalid, servers contradict each other, or misconduct is proven, 64 \
+    wrong usage, 75 no server answered, or interrupted.")]
+pub(crate) struct Audit {
+    #[command(flatten)]
+    files: ClusterFileArgs,
+    /// How long to wait for a member's answer, in seconds.
+    #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=300))]
+    timeout: u64,
+    /// Audit these exported logs or backup files offline; no operator key is required.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    evidence: Vec<PathBuf>,
+    /// Audit only this epoch [default: all].
+    #[arg(long, value_name = "NUMBER", conflicts_with = "evidence")]
+    epoch: Option<u32>,
+    /// Keep the fetched logs in this directory, and resume an interrupted audit from it [default: a temporary
+    /// directory].
+    #[arg(long, value_name = "DIR", conflicts_with = "evidence")]
+    keep: Option<PathBuf>,
+    /// Write proofs of misconduct into this directory, for `fairpost verify`.
+    #[arg(long, value_name = "DIR")]
+    proofs: Option<PathBuf>,
+    /// Also write the report to this file as JSON; - writes it to standard output instead of the table.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl RunCommand for Audit {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let files = self.files.or_exported();
+        let trust = settings::read_trust(&files.trust()?)?;
+        let (mut report, folder) = if self.evidence.is_empty() {
+            files.operator().map_err(|_| {
+                ExitError::usage("specify an operator key with --operator, or exported logs with --evidence")
+            })?;
+            let cluster = files.open(Duration::from_secs(self.timeout))?;
+            let folder = LogDirectory::new(self.keep.as_deref())
+                .map_err(|error| anyhow!("can't create a directory for the logs: {error}"))?;
+            (fetched(&cluster, &folder, self.epoch)?, Some(folder))
+        } else {
+            let sources = self.evidence.iter().map(|path| {
+                let name = path.display().to_string();
+                AuditInput { name, path: path.clone(), node: None }
+            });
+            let sources: Vec<AuditInput> = sources.collect();
+            let beside = self.evidence.iter().filter_map(|path| path.parent());
+            let trust = BTreeSet::from_iter(beside)
+                .into_iter()
+                .fold(trust, |known, dir| evidence::newer_trust(&known, dir));
+            (with_bar(|progress| audit::audit(&trust, &sources, progress))?, None)
+        };
+        if let Some(folder) = &self.proofs {
+            write_proofs(folder, &mut report)?;
+        }
+        if self.report.as_deref() == Some(Path::new("-")) {
+            print(&json(&report)?)?;
+        } else {
+            if let Some(path) = &self.report {
+                fs::write(path, json(&report)?).map_err(|error| anyhow!("{}: {error}", path.display()))?;
+            }
+            self.output.show(&report, audit::table)?;
+        }
+        if let Some(folder) = folder {
+            folder.finish().map_err(|error| anyhow!("{}: {error}", folder.path().display()))?;
+        }
+        Ok(report.state.exit_code().into())
+    }
+}
+
+/// Audits the logs that the nodes have now, with what they blame each other for.
+fn fetched(cluster: &Cluster, folder: &LogDirectory, epoch: Option<u32>) -> anyhow::Result<Report> {
+    let bar = ProgressBar::default();
+    let draw = |what: &str, done: u64, all: u64| bar.draw(&format!("fetching {what}"), done, all);
+    let fetched = block_on(audit::fetch(cluster, folder.path(), epoch, &draw))?;
+    bar.clear();
+    let fetched = fetched.map_err(|error| ExitError::new(error.exit_code(), error))?;
+    exit_when_interrupted(folder.temporary())?;
+    let said = block_on(blame::ask(cluster, None))??;
+    let proofs = block_on(blame::kept_proofs(cluster, &said))??;
+    let mut report = with_bar(|progress| audit::audit_fetched(&cluster.trust, &fetched, progress))?;
+    report.blame(&cluster.trust, &said, &proofs);
+    Ok(report)
+}
+
+fn with_bar<T>(audit: impl FnOnce(&dyn Fn(u64)) -> T) -> T {
+    let bar = ProgressBar::default();
+    let report = audit(&|done| bar.draw("verifying", done, 0));
+    bar.clear();
+    report
+}
+
+/// Whoever has listened for an interrupt must go on to do so: it ends the process no more by itself. Removes this folder.
+pub(super) fn exit_when_interrupted(folder: Option<&Path>) -> io::Result<()> {
+    let (folder, runtime) = (folder.map(Path::to_owned), runtime()?);
+    std::thread::spawn(move || {
+        if runtime.block_on(interrupt::wait()).is_ok() {
+            folder.iter().for_each(|folder| _ = fs::remove_dir_all(folder));
+            tell("interrupted; run the same command again");
+            std::process::exit(TEMPORARY_FAILURE.into());
+        }
+    });
+    Ok(())
+}
+
+/// Writes each proof of misconduct to a file of its own; one that is there stays.
+fn write_proofs(folder: &Path, report: &mut Report) -> anyhow::Result<()> {
+    fs::create_dir_all(folder).map_err(|error| anyhow!("{}: {error}", folder.display()))?;
+    for convicted in &mut report.convicted {
+        let path = (1_u32..).map(|number| match number {
+            1 => folder.join(format!("{}.proof", convicted.stem)),
+            number => folder.join(format!("{}-{number}.proof", convicted.stem)),
+        });
+        for path in path {
+            match fs::File::create_new(&path) {
+                Ok(mut file) => {
+                    file.write_all(&convicted.proof)
+                        .map_err(|error| anyhow!("{}: {error}", path.display()))?;
+                    convicted.file = Some(path.display().to_string());
+                    break;
+                }
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(anyhow!("{}: {error}", path.display())),
+            }
+        }
+    }
+    Ok(())
+}

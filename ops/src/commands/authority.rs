@@ -1,0 +1,42 @@
+//! `fairpostctl authority`: add or remove trusted CAs.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Parser;
+use fairpost_ops::change::Edit;
+
+use crate::RunCommand;
+use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};
+
+/// Add or remove the CAs that the cluster trusts for user certificates.
+#[derive(Debug, Parser)]
+pub(crate) enum Authority {
+    /// Propose trusting an additional CA.
+    #[command(after_help = format!("Example:\n  fairpostctl authority add --cluster cluster.trust --operator ada.key next-ca.crt > cluster.change\n\n{PROPOSE_HELP}"))]
+    Add {
+        #[command(flatten)]
+        proposing: ProposeChangeArgs,
+        /// The CA's certificate.
+        certificate: PathBuf,
+    },
+    /// Propose no longer trusting a CA for new mails. Existing proofs remain valid.
+    #[command(after_help = format!("Example:\n  fairpostctl authority remove --cluster cluster.trust --operator ada.key old-ca.crt > cluster.change\n\n{PROPOSE_HELP}"))]
+    Remove {
+        #[command(flatten)]
+        proposing: ProposeChangeArgs,
+        /// The CA's certificate.
+        certificate: PathBuf,
+    },
+}
+
+impl RunCommand for Authority {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Add { proposing, certificate } => proposing.propose(&ConfigEdit::AddAuthority(certificate)),
+            Self::Remove { proposing, certificate } => {
+                proposing.propose(&ConfigEdit::RemoveAuthority(certificate))
+            }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! `fairpostctl backup`: save, verify and restore the evidence.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Parser;
+use fairpost_ops::backup::{self, BackupWriter, RestoreSummary};
+use fairpost_ops::cluster::Cluster;
+use fairpost_ops::{member, settings};
+
+use crate::RunCommand;
+use crate::cli::{
+    ClusterArgs, DEGRADED, ERROR, ExitError, INVALID, OutputArgs, ProgressBar, block_on, print, tell,
+};
+use crate::commands::audit::exit_when_interrupted;
+
+/// Save, verify and restore backups of the evidence. Backups contain no keys, shares or other secrets.
+#[derive(Debug, Parser)]
+pub(crate) enum Backup {
+    /// Save an incremental backup of all epochs while the cluster is running.
+    #[command(
+        after_help = "Example:\n  fairpostctl backup save --cluster cluster.trust --operator ada.key /backup/post\n\n\
+            The directory is created if necessary. It contains statements signed by users: treat it as personal \
+            data, and start a new directory when your retention period ends.\n\n\
+            Exit codes: 0 saved, or nothing is new, 1 error, 2 an epoch is incomplete and all the rest was saved, 64 \
+            wrong usage, 75 interrupted, or no server answers: run it again."
+    )]
+    Save {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// The server to save from, for every epoch that it has [default: the first that answers; for a past epoch
+        /// the one with the most verdicts].
+        #[arg(long, value_name = "NAME")]
+        node: Option<String>,
+        /// Save only this epoch [default: all].
+        #[arg(long, value_name = "NUMBER")]
+        epoch: Option<u32>,
+        /// The backup directory.
+        folder: PathBuf,
+    },
+    /// List what is in a backup, without checking it.
+    #[command(after_help = "Example:\n  fairpostctl backup inspect /backup/post")]
+    Inspect {
+        /// The backup directory.
+        folder: PathBuf,
+    },
+    /// Verify a backup offline: its signatures and its completeness.
+    #[command(after_help = "Example:\n  fairpostctl backup verify --cluster cluster.trust /backup/post\n\n\
+        Exit codes: 0 valid and complete, 1 error, 2 an epoch is missing or ends early, 4 invalid, 64 wrong usage.")]
+    Verify {
+        /// The cluster's trust file, from a source that you trust. The one in the backup is used if it extends this
+        /// one.
+        #[arg(long, value_name = "FILE", env = "FAIRPOSTCTL_CLUSTER")]
+        cluster: PathBuf,
+        #[command(flatten)]
+        output: OutputArgs,
+        /// The backup directory.
+        folder: PathBuf,
+    },
+    /// Restore the past epochs of a backup on one member. The other members replicate them from it.
+    #[command(
+        after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
+            Run it on the server's machine, as the server's user, while the server is stopped. The backup is \
+            verified first.\n\n\
+            Exit codes: 0 restored, 1 error, 64 wrong usage."
+    )]
+    Restore {
+        /// The server's configuration.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+        /// The backup directory.
+        folder: PathBuf,
+    },
+}
+
+impl RunCommand for Backup {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let bar = ProgressBar::default();
+        let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
+        match self {
+            Self::Save { cluster, node, epoch, folder } => {
+                let cluster = cluster.open()?;
+                exit_when_interrupted(None)?;
+                return block_on(Box::pin(save(&cluster, &folder, node.as_deref(), epoch, &bar)))?;
+            }
+            Self::Inspect { folder } => print(&backup::listed(&folder)?)?,
+            Self::Verify { cluster, output, folder } => {
+                let report = backup::verify(&folder, &settings::read_trust(&cluster)?, &draw);
+                bar.clear();
+                let report = report?;
+                output.show(&report, backup::table)?;
+                if !report.valid {
+                    return Ok(INVALID.into());
+                }
+                if !report.complete {
+                    return Ok(DEGRADED.into());
+                }
+            }
+            Self::Restore { config, folder } => {
+                let restored = backup::restore(&folder, &config, &draw);
+                bar.clear();
+                print(&answers_for(&restored?))?;
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Saves one epoch, or all: the newest first, and the others even if one fails.
+async fn save(
+    cluster: &Cluster,
+    folder: &Path,
+    node: Option<&str>,
+    only: Option<u32>,
+    bar: &ProgressBar,
+) -> anyhow::Result<ExitCode> {
+    let code = |error: &backup::Error| {
+        if let backup::Error::Export(error) = error { error.exit_code() } else { ERROR }
+    };
+    let last = only.unwrap_or(cluster.view().epoch());
+    let view = cluster
+        .trust
+        .view_of(last)
+        .ok_or_else(|| ExitError::usage(format!("there is no epoch {last} yet")))?;
+    if let Some(name) = node.filter(|name| view.member_by_name(name).is_none()) {
+        member::find(cluster.view(), name).map_err(ExitError::usage)?;
+    }
+    let saver = BackupWriter::open(cluster, folder, node)
+        .await
+        .map_err(|error| ExitError::new(code(&error), error))?;
+    let (mut failed, mut is_complete) = (None, true);
+    for epoch in (only.unwrap_or(0)..=last).rev() {
+        let saved = Box::pin(saver.save(epoch, &|what, done, all| bar.draw(what, done, all))).await;
+        bar.clear();
+        match saved {
+            Ok(saved) => {
+                is_complete &= saved.gap.is_none();
+                print(&backup::saved_lines(epoch, &saved))?;
+            }
+            Err(error) => {
+                tell(format!("epoch {epoch}: {error}"));
+                failed = failed.or(Some(code(&error)));
+            }
+        }
+    }
+    Ok(failed.unwrap_or(if is_complete { 0 } else { DEGRADED }).into())
+}
+
+/// What a server has taken in, for people.
+pub(super) fn answers_for(restored: &RestoreSummary) -> String {
+    let open = match restored.open {
+        0 => String::new(),
+        open => format!("; {open} had no threshold signature when they were saved, and remain undecided"),
+    };
+    format!("once started, the server serves {} exchanges of earlier epochs{open}\n", restored.exchanges)
+}

@@ -1,0 +1,195 @@
+//! `fairpostctl cert`: certificate expiry, renewal, pinning and revocation.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+use fairpost_ops::cert::{self, ShowError};
+use fairpost_ops::cluster::{Cluster, newest_trust};
+use fairpost_ops::operator::Operator;
+use fairpost_ops::{operator, revocation, settings, status};
+use fairpost_proto::view::View;
+
+use crate::RunCommand;
+use crate::cli::{
+    ClusterArgs, ClusterFileArgs, DEFAULT_TIMEOUT, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE,
+    USAGE, block_on, print,
+};
+
+/// Check certificate expiry, renew or print TLS certificates, and revoke user certificates.
+#[derive(Debug, Parser)]
+pub(crate) enum Cert {
+    /// Show when the certificates of servers and CAs expire.
+    #[command(after_help = "Example:\n  fairpostctl cert expiry --dir demo --within 60\n\n\
+        Exit codes: 0 none expires soon, 1 error, 2 one expires soon or has expired, or a server did not answer, 64 \
+        wrong usage.")]
+    Expiry {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// Warn about certificates that expire within this many days.
+        #[arg(long, value_name = "DAYS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(0..=36_500))]
+        within: u64,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Create a new TLS key and certificate for a server on this machine; a running server loads them immediately.
+    #[command(after_help = "Example:\n  fairpostctl cert renew --config /etc/fairpost/n1/fairpostd.toml\n\n\
+        Open connections and the server's identity key are not affected. The old certificate need not exist. It is \
+        not revoked: anyone with a copy of the old file can impersonate this server.\n\n\
+        Exit codes: 0 the server uses the new certificate, 1 error, 64 wrong usage, 75 the server is not running, \
+        and will use it when it starts.")]
+    Renew {
+        /// The configuration file.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+    },
+    /// Print a server's TLS certificate (PEM), verified against the trust file, for clients that pin it.
+    #[command(after_help = "Examples:\n  fairpostctl cert show --cluster cluster.trust n1 > n1.pem\n  \
+        fairpostctl cert show --config /etc/fairpost/n1/fairpostd.toml > n1.pem\n\n\
+        No operator key is required. Configure the certificate as your client's only trusted root, and one of its \
+        names as the server name. It changes with each `fairpostctl cert renew`.\n\n\
+        Exit codes: 0 printed, 1 error, including a different server answering at that address, 64 wrong usage, 75 \
+        the member does not answer.")]
+    Show {
+        /// The member's name.
+        #[arg(value_name = "NODE", required_unless_present = "config")]
+        node: Option<String>,
+        /// The cluster's trust file, from a source that you trust.
+        #[arg(long, value_name = "FILE", env = "FAIRPOSTCTL_CLUSTER", required_unless_present = "config")]
+        cluster: Option<PathBuf>,
+        /// How long to wait for the member's answer, in seconds.
+        #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=300))]
+        timeout: u64,
+        /// Read the certificate from disk instead, for the local server with this configuration file.
+        #[arg(long, value_name = "FILE", conflicts_with = "node")]
+        config: Option<PathBuf>,
+    },
+    /// Revoke a user's certificate: the cluster accepts no new statements signed with it. Existing records remain
+    /// valid.
+    #[command(
+        after_help = "Examples:\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt\n  \
+            fairpostctl cert revoke --cluster cluster.trust --operator ben.key --only-approve anna.crt > \
+            ben.revocation\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt \
+            ben.revocation\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt \
+            authority.crl\n\n\
+            A revocation needs as many operator approvals as a reconfiguration, or the approval of the issuing CA: a \
+            CRL that lists the certificate, or the output of `fairpostctl ca revoke`.\n\n\
+            Exit codes: 0 revoked, 1 error, 2 too few approvals, or the CRL does not list the certificate, 64 wrong \
+            usage, 75 no server answers."
+    )]
+    Revoke {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        /// Only print this operator's approval, for the operator who submits the revocation.
+        #[arg(long)]
+        only_approve: bool,
+        /// The certificate, followed by other operators' approvals or the issuing CA's CRL.
+        #[arg(required = true)]
+        parts: Vec<PathBuf>,
+    },
+}
+
+impl RunCommand for Cert {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Expiry { cluster, within, output } => {
+                let cluster = cluster.open()?;
+                let probes = block_on(status::probe(&cluster))??;
+                let soon = Duration::from_secs(within.saturating_mul(86_400));
+                let report = cert::Report::new(cluster.view(), &probes, operator::now(), soon);
+                output.show(&report, cert::Report::table)?;
+                let fine = !report.is_urgent() && report.unreached.is_empty();
+                Ok(if fine { ExitCode::SUCCESS } else { DEGRADED.into() })
+            }
+            Self::Renew { config } => {
+                let renewing = cert::renew(&config, operator::now(), Duration::from_secs(10));
+                let renewed = block_on(renewing)??;
+                let end =
+                    renewed.not_after.map(|end| format!(", which expires at {end}")).unwrap_or_default();
+                print(&format!("created a new certificate{end}\n"))?;
+                if let Some(problem) = renewed.not_shown {
+                    let problem = format!(
+                        "the server has not loaded the new certificate, and will when it starts: {problem}"
+                    );
+                    return Err(ExitError::new(TEMPORARY_FAILURE, problem).into());
+                }
+                Ok(ExitCode::SUCCESS)
+            }
+            Self::Revoke { files, only_approve, parts } => revoke(&files, only_approve, &parts),
+            Self::Show { node, cluster, timeout, config } => {
+                let shown = match (config, cluster, node) {
+                    (Some(config), ..) => cert::of_node(&config),
+                    (None, Some(cluster), Some(node)) => {
+                        let trust = block_on(newest_trust(settings::read_trust(&cluster)?, DEFAULT_TIMEOUT))?;
+                        cert::ask(trust.view(), &node, Duration::from_secs(timeout))
+                    }
+                    _ => return Err(ExitError::usage("specify --cluster and a member, or --config").into()),
+                };
+                print(&shown.map_err(|error| {
+                    let code = match error {
+                        ShowError::Silent { .. } => TEMPORARY_FAILURE,
+                        ShowError::NoMember { .. } => USAGE,
+                        _ => ERROR,
+                    };
+                    ExitError::new(code, error)
+                })?)?;
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+}
+
+/// Revokes a certificate in the newest epoch, and in the one before it, which decides until it has handed over.
+fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> anyhow::Result<ExitCode> {
+    let files = files.or_exported();
+    let (trust, key) = (
+        if only_approve { settings::read_trust(&files.trust()?)? } else { files.newest_trust()? },
+        files.operator()?,
+    );
+    let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
+    let read = revocation::read_all(parts, trust.cluster())?;
+    let mut approved = read.ok_or_else(|| ExitError::usage("specify a certificate"))?;
+    if !approved.has_crl() {
+        approved.approve(&key);
+    }
+    if only_approve {
+        print(&revocation::text(&approved))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let view = trust.view();
+    block_on(revocation::revoke(view, &operator, &approved))?.map_err(|error| {
+        let code = match &error {
+            revocation::Error::Revocation(_) => DEGRADED,
+            revocation::Error::Silent { .. } => TEMPORARY_FAILURE,
+            _ => ERROR,
+        };
+        ExitError::new(code, error)
+    })?;
+    print(&format!(
+        "certificate {} is revoked in epoch {}\n",
+        approved.revocation().certificate,
+        view.epoch()
+    ))?;
+    let cluster = Cluster { trust: trust.clone(), operator: operator.clone(), patience: DEFAULT_TIMEOUT };
+    let earlier = block_on(status::survey(&cluster))?.map(|report| report.earlier_epochs);
+    let still_decides = |before: &&View| {
+        let epochs = earlier.as_deref().unwrap_or_default();
+        !epochs.iter().any(|epoch| epoch.epoch == before.epoch() && epoch.is_handed_over)
+    };
+    if let Some(before) =
+        view.epoch().checked_sub(1).and_then(|before| trust.view_of(before)).filter(still_decides)
+    {
+        let epoch = before.epoch();
+        print(&match block_on(revocation::revoke(before, &operator, &approved))? {
+            Ok(()) => format!("and in epoch {epoch}\n"),
+            Err(problem) => {
+                format!(
+                    "not revoked in epoch {epoch}, which may still decide mails that were sealed during it: \
+                    {problem}\n"
+                )
+            }
+        })?;
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,337 @@
+//! `fairpostctl change`: reconfiguration.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use clap::{Args, Parser};
+use fairpost_node::keys::public_file;
+use fairpost_ops::change::{self, ApplyError, ConfigEdit, Options, Plan, Summary, Thresholds};
+use fairpost_ops::operator::{self, Operator};
+use fairpost_ops::{cluster, evidence, settings};
+use fairpost_proto::armor;
+use fairpost_proto::change::ApprovedChange;
+use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::trust::Trust;
+
+use crate::RunCommand;
+use crate::cli::{
+    ClusterFileArgs, DEFAULT_TIMEOUT, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print,
+};
+
+/// Reconfigure the cluster: its members, parameters or key shares. The cluster keeps its key and id, and all proofs
+/// remain valid.
+#[derive(Debug, Parser)]
+pub(crate) enum Change {
+    /// Write an unapproved change file, which describes a reconfiguration, to standard output.
+    #[command(
+        after_help = "Example:\n  fairpostctl change new --cluster cluster.trust --card n1-next.card --card \
+        n2-next.card --card n3-next.card --card n5.card > cluster.change\n\n\
+        Pass the card of every server of the next epoch, as printed by `fairpostctl node init` (with --after for \
+        existing members). Settings that you omit are unchanged."
+    )]
+    New {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        /// The card of each server of the next epoch, as printed by `fairpostctl node init`.
+        #[arg(long = "card", value_name = "FILE", required = true)]
+        cards: Vec<PathBuf>,
+        /// Number of Byzantine servers to tolerate [default: the maximum for the cluster size].
+        #[arg(long)]
+        faults: Option<usize>,
+        /// The public keys of all operators after the change, PEM [default: unchanged].
+        #[arg(long = "operator-key", value_name = "FILE")]
+        operators: Vec<PathBuf>,
+        /// Number of operator approvals required after the change [default: unchanged, or a majority of the new
+        /// operators].
+        #[arg(long, value_name = "K")]
+        agreeing: Option<u64>,
+        /// The certificates of all trusted CAs after the change [default: unchanged].
+        #[arg(long = "anchor", value_name = "FILE")]
+        anchors: Vec<PathBuf>,
+        /// Recover from permanent loss of quorum. The value is a time after which none of the old servers has run, such
+        /// as 2026-06-01T12:00:00Z, or an age, such as 2h. Mails sealed before then that have no verdict never get one.
+        #[arg(long, value_name = "TIME", value_parser = evidence::parse_time)]
+        loss: Option<Timestamp>,
+        /// Number of days until the change expires if it is not applied.
+        #[arg(long, value_name = "DAYS", default_value_t = 7, value_parser = clap::value_parser!(u64).range(1..=365))]
+        days: u64,
+    },
+    /// Show the contents of a change file, and who has approved it.
+    #[command(after_help = "Example:\n  fairpostctl change show --cluster cluster.trust cluster.change")]
+    Show {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+        /// The change file.
+        file: PathBuf,
+    },
+    /// Approve a change: add this operator's signature to the file, and show what was approved.
+    #[command(
+        after_help = "Example:\n  fairpostctl change approve --cluster cluster.trust --operator ada.key cluster.change"
+    )]
+    Approve {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        /// The change file.
+        file: PathBuf,
+    },
+    /// Merge the approvals from several copies of a change file, and write the result to standard output.
+    #[command(
+        after_help = "Example:\n  fairpostctl change merge from-ada.change from-ben.change > cluster.change"
+    )]
+    Merge {
+        /// The copies of the change file.
+        #[arg(required = true)]
+        copies: Vec<PathBuf>,
+    },
+    /// Apply an approved change: start the cluster's next epoch, and write the new trust file.
+    #[command(
+        after_help = "Example:\n  fairpostctl change apply --cluster cluster.trust --operator ada.key \
+        cluster.change\n\n\
+        The new members and a quorum of the current ones must be running. The cluster stays available throughout. \
+        The command waits until the remaining members store enough copies of past epochs. If interrupted, rerun it \
+        to resume. Exit codes: 0 done, 1 it can't be applied, 64 wrong usage, 75 waiting for a server."
+    )]
+    Apply {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        /// Where to write the new trust file [default: overwrite the old one].
+        #[arg(long, value_name = "FILE")]
+        out: Option<PathBuf>,
+        /// Only report which servers are available or missing, and the expected cost. Nothing is changed.
+        #[arg(long)]
+        dry_run: bool,
+        /// Remove members even if too few others store the past epochs. Data that only they have may be lost.
+        #[arg(long)]
+        force: bool,
+        /// How long to wait for servers, in seconds.
+        #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        timeout: u64,
+        /// The change file.
+        file: PathBuf,
+    },
+    /// Replace your trust file with the cluster's newest one, after verifying that it has the same cluster key.
+    #[command(after_help = "Example:\n  fairpostctl change fetch --cluster cluster.trust\n\n\
+            Exit codes: 0 the trust file is up to date, 1 it can't be read or written, 64 wrong usage.")]
+    Fetch {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+    },
+    /// Cancel a change, even an approved one. This is no longer possible once a server has signed the new
+    /// configuration.
+    #[command(
+        after_help = "Example:\n  fairpostctl change cancel --cluster cluster.trust --operator ada.key \
+            cluster.change\n\n\
+            Exit codes: 0 cancelled, 1 it can't be cancelled, 64 wrong usage, 75 too few servers answer: run it \
+            again."
+    )]
+    Cancel {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        /// The change file.
+        file: PathBuf,
+    },
+}
+
+/// Options shared by all subcommands that propose a change.
+#[derive(Debug, Args)]
+pub(crate) struct ProposeChangeArgs {
+    #[command(flatten)]
+    files: ClusterFileArgs,
+    /// Number of Byzantine servers to tolerate after the change [default: unchanged, or the maximum if the cluster size
+    /// changes].
+    #[arg(long)]
+    faults: Option<usize>,
+    /// Number of operator approvals required after the change [default: unchanged].
+    #[arg(long, value_name = "K")]
+    agreeing: Option<u64>,
+    /// Number of days until the change expires if it is not applied.
+    #[arg(long, value_name = "DAYS", default_value_t = 7, value_parser = clap::value_parser!(u64).range(1..=365))]
+    days: u64,
+}
+
+/// What is to be said of them all.
+pub(crate) const PROPOSE_HELP: &str = "This only writes the proposed reconfiguration (a change file) to standard output. \
+    Operators approve it with `fairpostctl change approve`, and `fairpostctl change apply` carries it out while the \
+    cluster stays available.";
+
+impl ProposeChangeArgs {
+    /// Writes the change that differs so.
+    pub(crate) fn propose(&self, edit: &ConfigEdit) -> anyhow::Result<ExitCode> {
+        let files = self.files.or_exported();
+        let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
+        let until = operator::now().plus(Span::from_seconds(self.days * 86_400));
+        let numbers = Thresholds { faults: self.faults, agreeing: self.agreeing };
+        let made = block_on(Box::pin(change::edit(&trust, &operator, edit, numbers, until)))?;
+        let made = made.map_err(failure)?;
+        let _ = write!(io::stderr(), "{}", Summary::new(&made, &trust)?.table());
+        print(&change::text(&made))?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn failure(error: change::Error) -> anyhow::Error {
+    let code = match &error {
+        change::Error::Change(_) | change::Error::NoMember { .. } | change::Error::NoOperator { .. } => USAGE,
+        change::Error::NoCard { .. } => TEMPORARY_FAILURE,
+        _ => return error.into(),
+    };
+    ExitError::new(code, error).into()
+}
+
+impl RunCommand for Change {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        print(&match self {
+            Self::New { files, cards, faults, operators, agreeing, anchors, loss, days } => {
+                let until = operator::now().plus(Span::from_seconds(days * 86_400));
+                if let Some(loss) = loss.filter(|loss| *loss > operator::now()) {
+                    return Err(ExitError::usage(format!(
+                        "--loss {loss} is in the future: specify a time after which none of the lost servers has run"
+                    ))
+                    .into());
+                }
+                let options = Options { cards, faults, operators, agreeing, anchors, loss };
+                let trust = files.newest_trust()?;
+                let level = block_on(cluster::level(trust.view(), DEFAULT_TIMEOUT))?;
+                let made = change::new(&trust, level, &options, until).map_err(failure)?;
+                change::text(&made)
+            }
+            Self::Show { files, output, file } => {
+                let change = change::read(&file)?;
+                let summary = Summary::new(&change, &trust_for(&files, &change)?)?;
+                output.show(&summary, Summary::table)?;
+                return Ok(ExitCode::SUCCESS);
+            }
+            Self::Approve { files, file } => {
+                let key = operator::read_key(&files.or_exported().operator()?)?;
+                let trust = trust_for(&files, &change::read(&file)?)?;
+                Summary::new(&change::approve(&file, &trust, &key)?, &trust)?.table()
+            }
+            Self::Merge { copies } => change::text(&change::merge(&copies)?),
+            Self::Fetch { files } => fetch(&files.or_exported().trust()?)?,
+            Self::Cancel { files, file } => return cancel(&files, &file),
+            Self::Apply { files, out, dry_run, force, timeout, file } => {
+                let timeout = Duration::from_secs(timeout);
+                if dry_run {
+                    return look(&files, timeout, force, &file);
+                }
+                apply(&files, out, timeout, force, &file)?
+            }
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// The trust file's, or what the cluster has beyond it up to the view that this change ends. Approving a change needs
+/// no network where the file is recent enough.
+fn trust_for(files: &ClusterFileArgs, change: &ApprovedChange) -> anyhow::Result<Trust> {
+    let (trust, ends) = (settings::read_trust(&files.or_exported().trust()?)?, change.change().epoch() - 1);
+    if ends <= trust.view().epoch() {
+        return Ok(trust);
+    }
+    let newest = files.newest_trust()?;
+    Ok(newest.at(ends).unwrap_or(newest))
+}
+
+/// Puts the newest trust file into the place of this one.
+fn fetch(path: &Path) -> anyhow::Result<String> {
+    let trust = settings::read_trust(path)?;
+    let newest = block_on(cluster::latest_trust(trust.clone()))??;
+    let (epoch, before) = (newest.view().epoch(), trust.view().epoch());
+    if epoch == before {
+        return Ok(format!("No server knows of an epoch after {epoch}: {} is up to date.\n", path.display()));
+    }
+    write_trust(path, &newest)?;
+    Ok(format!("Updated {} to epoch {epoch}, from epoch {before}.\n", path.display()))
+}
+
+fn write_trust(path: &Path, trust: &Trust) -> anyhow::Result<()> {
+    let text = armor::encode(armor::TRUST, &trust.to_bytes());
+    public_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
+}
+
+fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
+    let files = files.or_exported();
+    let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
+    let change = change::read(file)?;
+    let said = block_on(Box::pin(change::cancel(&trust, change.change(), &operator)))??;
+    let (quorum, mut done, mut signed) = (trust.view().quorum(), 0, false);
+    for (name, said) in &said {
+        let line = match said {
+            Ok(false) => "cancelled",
+            Ok(true) => "too late: it has already signed the new configuration",
+            Err(problem) => problem,
+        };
+        (done, signed) = (done + usize::from(*said == Ok(false)), signed || *said == Ok(true));
+        print(&format!("{name}: {line}\n"))?;
+    }
+    // The others are too few to sign the next view, also with those that may lie.
+    if done > quorum.n() - quorum.q() + quorum.f() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let advice = if signed {
+        "finish it with `fairpostctl change apply`"
+    } else {
+        "run this again when more servers answer"
+    };
+    Err(ExitError::new(
+        if signed { ERROR } else { TEMPORARY_FAILURE },
+        format!("the change is not cancelled, and can still be applied: {advice}"),
+    )
+    .into())
+}
+
+/// Says who is there for a change.
+fn look(files: &ClusterFileArgs, timeout: Duration, force: bool, file: &Path) -> anyhow::Result<ExitCode> {
+    let files = files.or_exported();
+    let (trust, operator) = (files.newest_trust()?, Operator::open(&files.operator()?)?);
+    let (change, log) = (change::read(file)?, file.with_extension("resharing"));
+    let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
+    let (lines, is_ready) = block_on(Box::pin(change::check(&plan, &operator)))??;
+    print(
+        &(lines.join("\n")
+            + if is_ready { "\nthe change can be applied\n" } else { "\nthe change can't be applied yet\n" }),
+    )?;
+    Ok(if is_ready { ExitCode::SUCCESS } else { TEMPORARY_FAILURE.into() })
+}
+
+fn apply(
+    files: &ClusterFileArgs,
+    out: Option<PathBuf>,
+    timeout: Duration,
+    force: bool,
+    file: &Path,
+) -> anyhow::Result<String> {
+    let files = files.or_exported();
+    let out = out.map_or_else(|| files.trust(), Ok)?;
+    let (change, log) = (change::read(file)?, file.with_extension("resharing"));
+    let (trust, key) = (trust_for(&files, &change)?, files.operator()?);
+    let (key, operator) = (operator::read_key(&key)?, Operator::open(&key)?);
+    let plan = Plan { trust: &trust, change: &change, log: &log, timeout, force };
+    let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
+    let applied = block_on(Box::pin(change::apply(&plan, &operator, &key, tell)))?;
+    let applied = applied.map_err(|error| match error {
+        ApplyError::Waiting(_) => ExitError::new(TEMPORARY_FAILURE, error).into(),
+        other => anyhow::Error::from(other),
+    })?;
+    write_trust(&out, &applied.trust)?;
+    let (view, from) = (applied.trust.view(), applied.from);
+    let (next, before) = (view.epoch(), trust.view().epoch());
+    if change.change().loss().is_some() {
+        return Ok(format!(
+            "Mails sealed from {from} on are handled by the servers of epoch {next}. No server of epoch {before} may \
+             run again: `fairpostctl backup restore` on one member restores the earlier verdicts.\nThe new trust \
+             file is {}; the old one remains valid.\n",
+            out.display()
+        ));
+    }
+    Ok(format!(
+        "Mails sealed from {from} on are handled by the servers of epoch {next}. Members that have left can be shut \
+         down once `fairpostctl health` says fine.\nThe new trust file is {}; the old one remains valid.\n",
+        out.display()
+    ))
+}

@@ -1,0 +1,95 @@
+//! `fairpostctl doctor`, and the options that it shares with `debug bundle`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, Parser};
+use fairpost_ops::cluster::Cluster;
+use fairpost_ops::doctor::{self, CheckTargets, Severity};
+use fairpost_ops::operator;
+
+use crate::RunCommand;
+use crate::cli::{ClusterFileArgs, DEGRADED, ExitError, OutputArgs, block_on};
+
+/// Diagnose problems with a server, its machine or its cluster, and suggest fixes.
+#[derive(Debug, Parser)]
+#[command(after_help = "Examples:\n  fairpostctl doctor --config /etc/fairpost/n1/fairpostd.toml\n  \
+        fairpostctl doctor --dir demo --all\n\n\
+        Nothing is changed.\n\n\
+        Exit codes: 0 no problems, 1 error, 2 problems found, 64 wrong usage.")]
+pub(crate) struct Doctor {
+    #[command(flatten)]
+    patient: CheckTargetArgs,
+    /// Also show the checks that passed.
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Options that select what `doctor` checks and `debug bundle` collects.
+#[derive(Debug, Args)]
+pub(crate) struct CheckTargetArgs {
+    /// The configuration of a server on this machine; repeatable [default: those in --dir].
+    #[arg(long, value_name = "FILE")]
+    config: Vec<PathBuf>,
+    #[command(flatten)]
+    files: ClusterFileArgs,
+    /// How many seconds to wait for a member.
+    #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=300))]
+    timeout: u64,
+}
+
+impl RunCommand for Doctor {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let report = block_on(doctor::run(&self.patient.subject()?, operator::now()))?;
+        self.output.show(&report, |report| report.table(self.all))?;
+        Ok(if report.worst > Severity::Note { DEGRADED.into() } else { ExitCode::SUCCESS })
+    }
+}
+
+impl CheckTargetArgs {
+    pub(super) fn subject(&self) -> anyhow::Result<CheckTargets> {
+        let patience = Duration::from_secs(self.timeout);
+        let cluster = self.cluster()?.map(|(trust, operator)| Cluster::open(&trust, &operator, patience));
+        let (cluster, configs) = (cluster.transpose()?, self.configs());
+        if configs.is_empty() && cluster.is_none() {
+            let problem = "nothing to check: specify --config, --dir, or --cluster and --operator";
+            return Err(ExitError::usage(problem).into());
+        }
+        Ok(CheckTargets { configs, cluster, patience })
+    }
+
+    /// What flags name, and where not even --config is among them, the environment.
+    fn files(&self) -> ClusterFileArgs {
+        if self.config.is_empty() { self.files.or_exported() } else { self.files.clone() }
+    }
+
+    /// The configurations of nodes.
+    fn configs(&self) -> Vec<PathBuf> {
+        if !self.config.is_empty() {
+            return self.config.clone();
+        }
+        let Some(folders) = self.files().dir.and_then(|dir| std::fs::read_dir(dir).ok()) else {
+            return vec![];
+        };
+        let configs = folders.filter_map(|folder| Some(folder.ok()?.path().join(fairpost_ops::node::CONFIG)));
+        let mut configs: Vec<PathBuf> = configs.filter(|path| path.is_file()).collect();
+        configs.sort();
+        configs
+    }
+
+    /// Trust file and operator's key, if both are named or in the folder.
+    fn cluster(&self) -> Result<Option<(PathBuf, PathBuf)>, ExitError> {
+        let files = self.files();
+        let file = |given: &Option<PathBuf>, name: &str| {
+            given.clone().or_else(|| Some(files.dir.as_ref()?.join(name)).filter(|path| path.exists()))
+        };
+        let operator = file(&files.operator, "operator/operator.key");
+        if self.files.cluster.is_some() && operator.is_none() {
+            return Err(ExitError::usage("--cluster requires --operator"));
+        }
+        Ok(file(&files.cluster, "cluster.trust").zip(operator))
+    }
+}

@@ -1,0 +1,147 @@
+//! `fairpostctl exchange`: list and inspect exchanges.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::{Parser, ValueEnum};
+use fairpost_ops::evidence::parse_time;
+use fairpost_ops::exchange::{self, ListFilter, list_table, show_table};
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
+
+use crate::RunCommand;
+use crate::cli::{ClusterArgs, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on};
+
+/// List or inspect exchanges (an exchange is one certified mail).
+#[derive(Debug, Parser)]
+pub(crate) enum Exchange {
+    /// Show every member's record of one exchange, from any epoch.
+    #[command(after_help = "Example:\n  fairpostctl exchange show --dir demo 3b0c…e1\n\n\
+        Exit codes: 0 all that answered agree, 1 error or not found, 2 servers disagree or do not answer, or an \
+        epoch could not be searched, 64 wrong usage, 75 no server answered.")]
+    Show {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// The exchange's id: 64 hexadecimal digits.
+        #[arg(value_parser = parse_exchange)]
+        exchange: ExchangeId,
+        /// Also show the sender's and recipient's addresses, which are personal data.
+        #[arg(long)]
+        addresses: bool,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// List the current epoch's exchanges on one server, in log order. An exchange appears only after its sender or
+    /// recipient has submitted something for it.
+    #[command(after_help = "Example:\n  fairpostctl exchange list --dir demo --undecided --since 2h\n\n\
+        Exit codes: 0 listed, 1 error, 64 wrong usage, 75 the server does not answer, or none does.")]
+    List {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// The server to query [default: the first that answers].
+        #[arg(long, value_name = "NAME")]
+        node: Option<String>,
+        /// Only exchanges that have neither a threshold signature nor a quorum of votes on this server.
+        #[arg(long)]
+        undecided: bool,
+        /// Only exchanges with this verdict.
+        #[arg(long, value_enum)]
+        verdict: Option<VerdictName>,
+        /// Only exchanges logged at or after this time: 2026-06-01, 2026-06-01T12:00:00Z, or an age such as 90s, 30m,
+        /// 2h, 3d.
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        since: Option<Timestamp>,
+        /// Only exchanges logged before this time.
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        until: Option<Timestamp>,
+        /// Maximum number of results.
+        #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+        limit: u32,
+        /// Continue an earlier listing, from the cursor that it printed.
+        #[arg(long, value_name = "CURSOR", value_parser = parse_cursor)]
+        cursor: Option<Cursor>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+}
+
+/// A verdict on the command line.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum VerdictName {
+    /// The receipt was recorded in time.
+    Released,
+    /// The sender withdrew the mail.
+    Withdrawn,
+    /// The recipient declined.
+    Refused,
+    /// The deadline passed without a response.
+    Expired,
+}
+
+/// Where a list goes on.
+#[derive(Clone, Debug)]
+pub(crate) struct Cursor(Vec<u8>);
+
+impl RunCommand for Exchange {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Show { cluster, exchange, addresses, output } => {
+                let cluster = cluster.open()?;
+                let show = block_on(exchange::show(&cluster, &exchange, addresses))??;
+                output.show(&show, show_table)?;
+                Ok(show.outcome().exit_code().into())
+            }
+            Self::List { cluster, node, undecided, verdict, since, until, limit, cursor, output } => {
+                let cluster = cluster.open()?;
+                let cursor = cursor.map(|cursor| cursor.0).unwrap_or_default();
+                let verdict = verdict.map(Into::into);
+                let list = ListFilter { node, undecided, verdict, since, until, limit, cursor };
+                let listed = block_on(exchange::list(&cluster, &list))?.map_err(|(problem, again)| {
+                    let stranger = |name: &String| cluster.view().member_by_name(name).is_none();
+                    let code = match (list.node.as_ref().is_some_and(stranger), again) {
+                        (true, _) => USAGE,
+                        (_, true) => TEMPORARY_FAILURE,
+                        (..) => ERROR,
+                    };
+                    ExitError::new(code, problem)
+                })?;
+                output.show(&listed, list_table)?;
+                if listed.epoch > 0 && output.is_for_people() {
+                    let epoch = listed.epoch;
+                    let _ = writeln!(
+                        io::stderr(),
+                        "this is epoch {epoch} only; `exchange show` searches all epochs"
+                    );
+                }
+                if let Some(cursor) = listed.cursor.filter(|_| output.is_for_people()) {
+                    let _ =
+                        writeln!(io::stderr(), "more results are available: continue with --cursor {cursor}");
+                }
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+}
+
+impl From<VerdictName> for Verdict {
+    fn from(name: VerdictName) -> Self {
+        match name {
+            VerdictName::Released => Self::Released,
+            VerdictName::Withdrawn => Self::Withdrawn,
+            VerdictName::Refused => Self::Refused,
+            VerdictName::Expired => Self::Expired,
+        }
+    }
+}
+
+fn parse_cursor(text: &str) -> Result<Cursor, String> {
+    let bytes = hex::decode(text).ok().filter(|bytes| !bytes.is_empty() && bytes.len() <= 64);
+    bytes.map(Cursor).ok_or_else(|| "expected a cursor printed by an earlier `exchange list`".into())
+}
+
+fn parse_exchange(text: &str) -> Result<ExchangeId, String> {
+    let bytes = hex::decode(text).ok();
+    let id = bytes.and_then(|bytes| ExchangeId::from_slice(&bytes));
+    id.ok_or_else(|| {
+        format!("an exchange id is 64 hexadecimal digits, found {} characters", text.chars().count())
+    })
+}

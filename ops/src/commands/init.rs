@@ -1,0 +1,87 @@
+//! `fairpostctl init`: create a whole cluster on one machine.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Parser;
+use fairpost_ops::init::{self, CreatedCluster, Options};
+use fairpost_ops::operator;
+
+use super::proposal::ParameterArgs;
+use crate::RunCommand;
+use crate::cli::{ExitError, print, whole};
+
+/// Create a whole cluster on one machine: keys, configuration files, a development CA and an approved proposal.
+#[derive(Debug, Parser)]
+#[command(after_help = "Example:\n  fairpostctl init --dir demo --nodes 4\n\n\
+    The servers then generate the cluster's key: start them, and run `fairpostctl key ceremony --dir demo`.")]
+pub(crate) struct Init {
+    /// The output directory; it must be empty or not exist.
+    #[arg(long, value_name = "DIR", env = "FAIRPOSTCTL_DIR")]
+    dir: PathBuf,
+    /// Number of servers.
+    #[arg(long, default_value_t = 4)]
+    nodes: usize,
+    /// Number of Byzantine servers to tolerate [default: the maximum for the cluster size].
+    #[arg(long)]
+    faults: Option<usize>,
+    /// The address at which all servers listen.
+    #[arg(long, default_value = "127.0.0.1")]
+    host: IpAddr,
+    /// One address per server, comma-separated and in order, for servers on several machines.
+    #[arg(long, value_name = "HOST,…", value_delimiter = ',', conflicts_with = "host")]
+    hosts: Vec<IpAddr>,
+    /// Server i serves gRPC at this port + i, and metrics at this port + 100 + i.
+    #[arg(long, default_value_t = 7400)]
+    base_port: u16,
+    /// The cluster's name.
+    #[arg(long, default_value = "demo")]
+    name: String,
+    #[command(flatten)]
+    rules: ParameterArgs,
+}
+
+impl RunCommand for Init {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let parameters = self.rules.parameters();
+        let Self { dir: folder, nodes, faults, host, hosts, base_port, name, rules: _ } = self;
+        let options = Options { folder, name, nodes, faults, host, hosts, base_port, parameters };
+        let made = whole(|| init::run(&options, operator::now()))?;
+        print(&summary(&made.map_err(|error| ExitError::new(error.exit_code(), error))?))?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// What was made, and what to do next.
+fn summary(made: &CreatedCluster) -> String {
+    let (folder, quorum) = (made.folder.display(), made.quorum);
+    let mut text = format!("Prepared a cluster of {} in {folder}:\n\n", count(quorum.n(), "node"));
+    text.push_str(&format!("  proposal    {}\n", made.proposal));
+    for node in &made.nodes {
+        text.push_str(&format!("  {:<10}  gRPC {}, metrics {}\n", node.name, node.listen, node.metrics));
+    }
+    text.push_str(&format!(
+        "\nThe quorum is {} of {}; {} may be down.\n",
+        quorum.q(),
+        quorum.n(),
+        quorum.spare()
+    ));
+    text.push_str(&if quorum.f() > 0 {
+        format!("{} may be compromised without harm.\n", count(quorum.f(), "node"))
+    } else {
+        "It is crash-tolerant only: a single compromised server can break its guarantees. Tolerating one requires at \
+         least 4 servers.\n".into()
+    });
+    let first = made.nodes.first().map(|node| node.config.display().to_string()).unwrap_or_default();
+    text.push_str(&format!(
+        "\nNext, start each server, generate the cluster's key, and check the status:\n\n  fairpostd run --config \
+         {first}\n  fairpostctl key ceremony --dir {folder}\n  \
+         fairpostctl status --dir {folder}\n",
+    ));
+    text
+}
+
+fn count(number: usize, thing: &str) -> String {
+    format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
+}

@@ -1,0 +1,208 @@
+//! `fairpostctl key`: generate, verify or refresh the cluster's key.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{anyhow, bail};
+use clap::{Args, Parser};
+use fairpost_node::keys::public_file;
+use fairpost_ops::ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
+use fairpost_ops::change::Edit;
+use fairpost_ops::operator::{Operator, read_key};
+use fairpost_ops::{proposal, settings};
+use fairpost_proto::armor;
+
+use crate::RunCommand;
+use crate::cli::{
+    ClusterFileArgs, ERROR, ExitError, INVALID, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print,
+};
+use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};
+
+/// How long one node may take for an answer.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Generate, verify or refresh the cluster's threshold key.
+#[derive(Debug, Parser)]
+pub(crate) enum Key {
+    /// Run distributed key generation (DKG) among the servers of an approved proposal, and write the trust file.
+    #[command(
+        after_help = "Example:\n  fairpostctl key ceremony --dir demo\n  \
+            fairpostctl key ceremony --proposal cluster.proposal --operator ada.key --out cluster.trust\n\n\
+            All servers must be running. If interrupted, rerun the command to resume. Exit codes: 0 the key is \
+            generated, 1 the attempt failed, 64 wrong usage, 75 waiting for a server.",
+        mut_arg("format", |format| format.help("Output format. The JSON format is stable and versioned"))
+    )]
+    Ceremony {
+        #[command(flatten)]
+        about: ProposalArgs,
+        /// Where to write the trust file [default: cluster.trust in --dir].
+        #[arg(long, value_name = "FILE")]
+        out: Option<PathBuf>,
+        /// Exclude this member from the attempt: it gets no key share, and can't sign.
+        #[arg(long, value_name = "MEMBER")]
+        without: Vec<String>,
+        /// Abandon the running attempt and start a new one. If that attempt has already determined the key, a new
+        /// proposal is required instead.
+        #[arg(long)]
+        again: bool,
+        /// How long to wait for the key, in seconds.
+        #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        timeout: u64,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Verify the transcript of a key ceremony offline, and list the participants.
+    #[command(
+        after_help = "Example:\n  fairpostctl key verify --cluster cluster.trust n1/data/ceremony/transcript\n\n\
+            Exit codes: 0 valid, 1 error, 4 invalid, 64 wrong usage."
+    )]
+    Verify {
+        /// The trust file to verify the transcript against.
+        #[arg(long, value_name = "FILE")]
+        cluster: Option<PathBuf>,
+        /// The transcript, which every server keeps in its data directory.
+        file: PathBuf,
+    },
+    /// Propose new shares of the same key for all members. The old shares are erased, which makes a leaked one useless.
+    #[command(after_help = format!("Example:\n  fairpostctl key refresh --cluster cluster.trust --operator ada.key > cluster.change\n\n{PROPOSE_HELP}"))]
+    Refresh {
+        #[command(flatten)]
+        proposing: ProposeChangeArgs,
+    },
+}
+
+/// Options that select the proposal and the operator key.
+#[derive(Debug, Args)]
+pub(crate) struct ProposalArgs {
+    /// A directory created by `fairpostctl init`, with all required files [env: FAIRPOSTCTL_DIR].
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// The approved proposal.
+    #[arg(long, value_name = "FILE")]
+    proposal: Option<PathBuf>,
+    /// The operator's private key [env: FAIRPOSTCTL_OPERATOR].
+    #[arg(long, value_name = "FILE")]
+    operator: Option<PathBuf>,
+}
+
+impl RunCommand for Key {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Ceremony {
+                about: ProposalArgs { dir, proposal, operator },
+                out,
+                without,
+                again,
+                timeout,
+                output,
+            } => {
+                let files = ClusterFileArgs { dir, cluster: None, operator }.or_exported();
+                let proposal = files.file("--proposal", proposal.as_ref(), "cluster.proposal")?;
+                let key = files.operator()?;
+                let out = files.file("--out", out.as_ref(), "cluster.trust")?;
+                let approved = proposal::read(&proposal)?;
+                let agreed = approved.agreed()?;
+                let (key, operator) = (read_key(&key)?, Operator::open(&key)?);
+                let timeout = Duration::from_secs(timeout);
+                let options = Options { without, again, patience: DEFAULT_TIMEOUT, timeout };
+                let running = Box::pin(ceremony::run(agreed, &operator, &key, &options, tell));
+                let made = block_on(running)?.map_err(|error| {
+                    let code = match error {
+                        Error::Waiting { .. } => TEMPORARY_FAILURE,
+                        Error::NoMember { .. } => USAGE,
+                        _ => ERROR,
+                    };
+                    ExitError::new(code, error)
+                })?;
+                write_trust(&out, &made)?;
+                output.show(&made, |made| words(made, &out))?;
+            }
+            Self::Refresh { proposing } => return proposing.propose(&ConfigEdit::Refresh),
+            Self::Verify { cluster, file } => print(&verify(cluster.as_deref(), &file)?)?,
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Shows on standard error how far the ceremony is.
+fn tell(line: &ProgressLine) {
+    const WIDTH: usize = 6;
+    let done = usize::from(line.done).min(WIDTH);
+    let bar = if io::stderr().is_terminal() {
+        format!("[{}{}] ", "#".repeat(done), ".".repeat(WIDTH - done))
+    } else {
+        format!("{done}/{WIDTH} ")
+    };
+    // If nobody reads it, there is nobody to tell.
+    let _ = writeln!(io::stderr(), "{bar}{}", line.text);
+}
+
+/// Writes the trust file, unless the one that is there is the same already.
+fn write_trust(path: &Path, made: &GeneratedKey) -> anyhow::Result<()> {
+    if path.exists() {
+        let found = settings::read_trust(path)?.cluster();
+        if found != made.trust.cluster() {
+            bail!(
+                "{} belongs to cluster {found}, and was not changed; the new cluster is {}: choose another file with \
+                 --out",
+                path.display(),
+                made.cluster
+            );
+        }
+        return Ok(());
+    }
+    let text = armor::encode(armor::TRUST, &made.trust.to_bytes());
+    public_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
+}
+
+fn words(made: &GeneratedKey, trust: &Path) -> String {
+    let mut text = format!(
+        "The cluster's key has been generated. No server has more than its own share of it.\n\n  \
+        cluster id  {}\n",
+        made.cluster
+    );
+    for member in &made.members {
+        let state = match (member.participated, member.finished, member.share) {
+            (_, _, true) => "has its share",
+            (true, true, false) => "participated, but has no key share",
+            (true, false, _) => "has not finished: it will when it is running",
+            (false, ..) => "did not participate, and has no key share",
+        };
+        text.push_str(&format!("  {:<10}  {state}\n", member.name));
+    }
+    for misdeed in &made.misdeeds {
+        let proof = if misdeed.proven { "proven by its signatures" } else { "not proven" };
+        text.push_str(&format!(
+            "  {:<10}  {} in attempt {} ({proof})\n",
+            misdeed.member, misdeed.what, misdeed.attempt
+        ));
+    }
+    text.push_str(&format!(
+        "\nThe trust file is {}. Distribute it to every client that should trust this cluster.\n",
+        trust.display()
+    ));
+    text
+}
+
+/// Who made the key, if the transcript holds and is of this cluster.
+fn verify(cluster: Option<&Path>, file: &Path) -> anyhow::Result<String> {
+    let bytes = std::fs::read(file).map_err(|error| anyhow!("{}: {error}", file.display()))?;
+    let trust = cluster.map(settings::read_trust).transpose()?;
+    let from = file.display().to_string();
+    let (ceremony, made) =
+        ceremony::verify(&bytes, None, &from).map_err(|error| ExitError::new(INVALID, error))?;
+    if trust.is_some_and(|trust| trust.cluster() != made.cluster()) {
+        let problem = format!("{from} is the transcript for cluster {}, not for this one", made.cluster());
+        return Err(ExitError::new(INVALID, problem).into());
+    }
+    let names = ceremony.participants().iter().filter_map(|index| ceremony.proposal().member(*index));
+    let names: Vec<&str> = names.map(|(member, _)| member.name.as_str()).collect();
+    Ok(format!(
+        "The transcript is valid: in attempt {}, {} generated the key of cluster {}.\n",
+        ceremony.progress().attempt,
+        names.join(", "),
+        made.cluster()
+    ))
+}

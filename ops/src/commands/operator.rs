@@ -1,0 +1,66 @@
+//! `fairpostctl operator`: operators' keys.
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::bail;
+use clap::Parser;
+use ed25519_dalek::SigningKey;
+use ed25519_dalek::pkcs8::EncodePublicKey as _;
+use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
+use fairpost_ops::change::Edit;
+use fairpost_ops::operator;
+use fairpost_proto::chain::key_id;
+use rand::rngs::OsRng;
+
+use crate::RunCommand;
+use crate::cli::print;
+use crate::commands::change::{PROPOSE_HELP, ProposeChangeArgs};
+
+/// Create an operator key, or add or remove operators.
+#[derive(Debug, Parser)]
+pub(crate) enum Operator {
+    /// Create an operator key, and print its public key.
+    #[command(after_help = "Example:\n  fairpostctl operator new --out ada.key > ada.pub\n\n\
+        The key's id goes to standard error: `fairpostctl proposal show` lists operators by this id.")]
+    New {
+        /// The file for the private key, mode 0600; it must not exist.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Propose adding an operator.
+    #[command(after_help = format!("Example:\n  fairpostctl operator add --cluster cluster.trust --operator ada.key cleo.pub > cluster.change\n\n{PROPOSE_HELP}"))]
+    Add {
+        #[command(flatten)]
+        proposing: ProposeChangeArgs,
+        /// The public key, PEM.
+        key: PathBuf,
+    },
+    /// Propose removing an operator.
+    #[command(after_help = format!("Example:\n  fairpostctl operator remove --cluster cluster.trust --operator ada.key KEY > cluster.change\n\n{PROPOSE_HELP}"))]
+    Remove {
+        #[command(flatten)]
+        proposing: ProposeChangeArgs,
+        /// The key's id, as shown by `fairpostctl operator new` and `fairpostctl change show`.
+        key: String,
+    },
+}
+
+impl RunCommand for Operator {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let out = match self {
+            Self::New { out } => out,
+            Self::Add { proposing, key } => return proposing.propose(&ConfigEdit::AddOperator(key)),
+            Self::Remove { proposing, key } => return proposing.propose(&ConfigEdit::RemoveOperator(key)),
+        };
+        if out.exists() {
+            bail!("{} already exists, and was not changed; choose another file", out.display());
+        }
+        let key = SigningKey::generate(&mut OsRng);
+        operator::write_key(&out, &key)?;
+        print(&key.verifying_key().to_public_key_pem(LineEnding::LF)?)?;
+        let _ = writeln!(io::stderr(), "key {}", key_id(&key.verifying_key()));
+        Ok(ExitCode::SUCCESS)
+    }
+}

@@ -1,0 +1,30 @@
+//! `fairpostctl refusals`: why servers refused to sign.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use fairpost_ops::blame::{self, refusals_table};
+
+use super::blame::answered;
+use crate::RunCommand;
+use crate::cli::{ClusterArgs, OutputArgs, block_on};
+
+/// List the requests that servers recently refused to sign, with the reasons.
+#[derive(Debug, Parser)]
+#[command(after_help = "Example:\n  fairpostctl refusals --dir demo\n\n\
+    Exit codes: 0 all answered, 1 error, 2 some did not answer, 64 wrong usage, 75 no server answered.")]
+pub(crate) struct Refusals {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl RunCommand for Refusals {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        let cluster = self.cluster.open()?;
+        let said = block_on(blame::refusals(&cluster))??;
+        self.output.show(&blame::Refusals::new(cluster.view(), &said), refusals_table)?;
+        Ok(answered(&said))
+    }
+}

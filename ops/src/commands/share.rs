@@ -1,0 +1,273 @@
+//! `fairpostctl share`: lock, unlock or back up a key share.
+
+use std::cell::OnceCell;
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::{Args, Parser};
+use fairpost::interrupt;
+use fairpost_node::keys::{Passphrase, read_passphrase};
+use fairpost_ops::share::{self, AdminConnection, LocalShare};
+use fairpost_ops::{local_epochs, operator};
+use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
+use zeroize::Zeroizing;
+
+use crate::RunCommand;
+use crate::cli::{ClusterFileArgs, ExitError, INTERRUPTED, ServerArgs, block_on, print, runtime};
+
+/// The longest passphrase that is read, with the end of its line.
+const PASSPHRASE: u64 = 1026;
+
+/// Lock, unlock or back up a server's share of the cluster's key.
+#[derive(Debug, Parser)]
+pub(crate) enum Share {
+    /// Unlock a server's key share, so that it can sign.
+    #[command(
+        after_help = "Examples:\n  fairpostctl share open --config /etc/fairpost/n1/fairpostd.toml\n  \
+            fairpostctl share open --dir demo --member n2 --passphrase-file n2.pass\n  \
+            fairpostctl share open --config n1/fairpostd.toml --decrypt-file\n\n\
+            On the server's machine its identity key is sufficient; remote use requires an operator key. --config \
+            unlocks the shares of all\nepochs that run there, --member only that of the newest epoch in the trust \
+            file.\n\n\
+            Exit codes: 0 unlocked, 1 error or wrong passphrase, 64 wrong usage, 75 the server does not answer."
+    )]
+    Open {
+        #[command(flatten)]
+        which: ShareArgs,
+        /// Also remove the passphrase from the share file.
+        #[arg(long, requires = "config", conflicts_with = "member")]
+        decrypt_file: bool,
+    },
+    /// Lock a server's key share: encrypt its file if necessary, and clear it from memory until it is unlocked.
+    #[command(
+        after_help = "Examples:\n  fairpostctl share close --config /etc/fairpost/n1/fairpostd.toml\n  \
+            fairpostctl share close --config n1/fairpostd.toml --keep-open\n  \
+            fairpostctl share close --dir demo --member n2\n\n\
+            A server whose share is locked still serves evidence and metrics, but does not sign. Remote use only \
+            clears the share from the\nserver's memory. With --keep-open the file is encrypted, and the server keeps \
+            signing until it is stopped.\n\n\
+            Exit codes: 0 locked, 1 error, 64 wrong usage, 75 the server does not answer."
+    )]
+    Close {
+        #[command(flatten)]
+        which: ShareArgs,
+        /// Only encrypt the file; leave the share unlocked.
+        #[arg(long, requires = "config", conflicts_with = "member")]
+        keep_open: bool,
+    },
+    /// Write an encrypted backup of a server's key share and identity key. Store it off the machine: if the disk fails,
+    /// the next reconfiguration can use it.
+    #[command(after_help = "Examples:\n  fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml \
+        --passphrase-file n1.pass > n1.copy\n  \
+        fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --for-operators > n1.copy\n\n\
+        A copy is never used to sign: `fairpostctl node init --copy` turns it into a server that contributes the \
+        share to the next reconfiguration. If the share is encrypted, the copy has the same passphrase. A copy is \
+        for the current epoch: after each reconfiguration make a new one and destroy the old one, because anyone \
+        with three of four copies and their passphrases has the cluster's key.")]
+    Copy {
+        /// The server's configuration.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+        /// A file of mode 0600 with the passphrase; - for standard input [default: ask on the terminal].
+        #[arg(long, value_name = "FILE")]
+        passphrase_file: Option<PathBuf>,
+        /// Encrypt the backup to the operators' keys instead of a passphrase. Decrypting it requires as many operators
+        /// as approving a change.
+        #[arg(long)]
+        for_operators: bool,
+    },
+    /// Write this operator's part of the decryption key for a backup made with --for-operators.
+    #[command(
+        after_help = "Example:\n  fairpostctl share key-part --cluster cluster.trust --operator ada.key --out \
+        ada.part n1.copy\n\n\
+        Works offline. Treat the part as a passphrase, and send it only to the member's owner, who passes it to \
+        `fairpostctl node init --copy`. It decrypts no other copy."
+    )]
+    KeyPart {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        /// Where to write the part; the file gets mode 0600.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        /// The backup, from `fairpostctl share copy`.
+        copy: PathBuf,
+    },
+}
+
+/// Options that select the server and the passphrase.
+#[derive(Debug, Args)]
+pub(crate) struct ShareArgs {
+    #[command(flatten)]
+    node: ServerArgs,
+    /// A file of mode 0600 with the passphrase; - for standard input [default: ask on the terminal].
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    #[arg(skip)]
+    given: OnceCell<Passphrase>,
+}
+
+impl RunCommand for Share {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Open { which, decrypt_file } => open(&which, decrypt_file)?,
+            Self::Close { which, keep_open } => close(&which, keep_open)?,
+            Self::Copy { config, passphrase_file, for_operators } => {
+                let here = LocalShare::open(&local_epochs::newest(&config)?, Duration::ZERO)?;
+                let is_new = !here.is_encrypted()?;
+                let given =
+                    (!is_new || !for_operators).then(|| passphrase(passphrase_file.as_deref(), is_new));
+                print(&here.copy(given.transpose()?.as_ref(), for_operators)?)?;
+            }
+            Self::KeyPart { files, out, copy } => {
+                if out.exists() {
+                    bail!("{} already exists, and was not changed", out.display());
+                }
+                let files = files.or_exported();
+                let (trust, key) = (files.newest_trust()?, operator::read_key(&files.operator()?)?);
+                let name = &share::write_key_part(&copy, trust.view(), &key, &out)?.name;
+                print(&format!(
+                    "{} contains your part of the decryption key for the share backup of {name}: send it only to the \
+                     owner of {name}\n",
+                    out.display()
+                ))?;
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn open(which: &ShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
+    let opened = |door: &AdminConnection, passphrase: Option<&Passphrase>| {
+        block_on(door.open(passphrase))?.map_err(ExitError::from)?;
+        anyhow::Ok(print(
+            "the key share is unlocked: the server starts signing once its peers confirm that it has not been rolled \
+             back\n",
+        )?)
+    };
+    let Some(config) = &which.node.config else {
+        return opened(&which.node.far()?, Some(which.passphrase(false)?));
+    };
+    which.each(&local_epochs::running(config)?, |here| {
+        if here.joins() {
+            block_on(here.open_old(which.passphrase(false)?))?.map_err(ExitError::from)?;
+            return Ok(print(
+                "the previous epoch's key share is unlocked: the server can participate in the reconfiguration\n",
+            )?);
+        }
+        let passphrase = if here.is_encrypted()? { Some(which.passphrase(false)?) } else { None };
+        if let (true, Some(passphrase)) = (decrypt_file, passphrase) {
+            here.decrypt(passphrase)?;
+            print(&format!("the key share in {} is now unencrypted\n", here.file().display()))?;
+        }
+        opened(&here.door, passphrase)
+    })
+}
+
+fn close(which: &ShareArgs, keep_open: bool) -> anyhow::Result<()> {
+    let closed = |door: &AdminConnection| {
+        block_on(door.close())?.map_err(ExitError::from)?;
+        anyhow::Ok(print(
+            "the key share is locked: the server has cleared it from memory, and does not sign until it \
+            is unlocked\n",
+        )?)
+    };
+    let Some(config) = &which.node.config else {
+        if which.passphrase_file.is_some() {
+            let problem = "the share file can only be encrypted on the server's own machine: use --config there, or \
+                omit --passphrase-file";
+            return Err(ExitError::usage(problem).into());
+        }
+        return closed(&which.node.far()?);
+    };
+    which.each(&local_epochs::serving(config)?, |here| {
+        if !here.is_encrypted()? {
+            here.encrypt(which.passphrase(true)?)?;
+            print(&format!("the key share in {} is encrypted\n", here.file().display()))?;
+        } else if which.passphrase_file.is_some() {
+            here.check(which.passphrase(false)?)?;
+        }
+        here.sweep()?;
+        if keep_open { Ok(()) } else { closed(&here.door) }
+    })
+}
+
+impl ShareArgs {
+    /// Does this for each of a member's servers, also where it fails for one: each epoch has a share of its own.
+    fn each(
+        &self,
+        configs: &[PathBuf],
+        work: impl Fn(&LocalShare) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut done = Ok(());
+        for config in configs {
+            if configs.len() > 1 {
+                print(&format!("{}:\n", config.display()))?;
+            }
+            let here = LocalShare::open(config, self.node.patience()).map_err(anyhow::Error::from);
+            done = done.and(here.and_then(|here| {
+                if here.is_erased() {
+                    Ok(print("the key share was erased, because its epoch has ended\n")?)
+                } else {
+                    work(&here)
+                }
+            }));
+        }
+        done
+    }
+
+    /// It is asked for once.
+    fn passphrase(&self, is_new: bool) -> anyhow::Result<&Passphrase> {
+        if let Some(given) = self.given.get() {
+            return Ok(given);
+        }
+        let given = passphrase(self.passphrase_file.as_deref(), is_new)?;
+        Ok(self.given.get_or_init(|| given))
+    }
+}
+
+/// From the file, standard input or the terminal; a new one is asked for twice there.
+fn passphrase(file: Option<&Path>, is_new: bool) -> anyhow::Result<Passphrase> {
+    match file {
+        Some(path) if path == Path::new("-") => {
+            let mut bytes = Zeroizing::new(Vec::new());
+            io::stdin().take(PASSPHRASE).read_to_end(&mut bytes)?;
+            Ok(Passphrase::new(&bytes)?)
+        }
+        Some(path) => Ok(read_passphrase(path)?),
+        None if !io::stdin().is_terminal() => {
+            let problem = "there is no terminal to ask for the passphrase: give --passphrase-file FILE, or - for standard input";
+            Err(ExitError::usage(problem).into())
+        }
+        None => {
+            let typed = ask("passphrase: ")?;
+            if is_new && *typed != *ask("repeat the passphrase: ")? {
+                bail!("the passphrases do not match: nothing was done");
+            }
+            Ok(Passphrase::new(typed.as_bytes())?)
+        }
+    }
+}
+
+/// Asks for a secret, which is not shown while it is typed. Ctrl-C and the like end the program, and leave the terminal as it was.
+fn ask(prompt: &'static str) -> io::Result<Zeroizing<String>> {
+    let terminal = File::open("/dev/tty")?;
+    let before = tcgetattr(&terminal)?;
+    let asked = runtime()?.block_on(async {
+        let typing = tokio::task::spawn_blocking(move || rpassword::prompt_password(prompt));
+        tokio::select! {
+            typed = typing => Some(typed),
+            Ok(()) = interrupt::wait() => None,
+        }
+    });
+    let Some(typed) = asked else {
+        let _ = tcsetattr(&terminal, OptionalActions::Now, &before);
+        let _ = writeln!(io::stderr(), "\nfairpostctl: interrupted: nothing was done");
+        // The thread that reads from the terminal would hold up an orderly end.
+        std::process::exit(INTERRUPTED.into());
+    };
+    Ok(Zeroizing::new(typed.map_err(io::Error::other)??))
+}

@@ -1,0 +1,407 @@
+//! The output file of an export, and resuming a partial one.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::{self, BufReader, BufWriter, Seek as _, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use fairpost_api::v1::ExportEvidenceRequest;
+use fairpost_proto::entry::MAX_COMMANDS;
+use fairpost_proto::evidence_log::{self, Header, Position, Reader, Record, Writer};
+use fairpost_proto::trust::Trust;
+
+use super::export::{Error, ExportSummary, Options};
+
+/// The destination of an export.
+pub(super) struct ExportFile {
+    /// Its final name, and the one that it has until it is whole; none for standard output.
+    path: Option<(PathBuf, PathBuf)>,
+    writer: Writer<BufWriter<Box<dyn Write>>>,
+    file: Option<File>,
+    header: Option<Header>,
+    resumed: Option<u64>,
+    /// How many bytes the file may have.
+    most: u64,
+    epoch: u32,
+    /// Whether the epoch has ended: then a member may give its copy of another member's log.
+    is_past: bool,
+}
+
+impl ExportFile {
+    /// Opens it, and finds where an earlier export has stopped.
+    pub(super) fn open(trust: &Trust, options: &Options) -> Result<Self, Error> {
+        let epoch = options.epoch.unwrap_or(trust.view().epoch());
+        let is_past = epoch < trust.view().epoch();
+        let Some(path) = &options.out else {
+            let writer = Writer::new(BufWriter::new(Box::new(io::stdout()) as Box<dyn Write>));
+            let most = options.room.unwrap_or(u64::MAX);
+            return Ok(Self {
+                path: None,
+                writer,
+                file: None,
+                header: None,
+                resumed: None,
+                most,
+                epoch,
+                is_past,
+            });
+        };
+        if path.symlink_metadata().is_ok() {
+            return Err(Error::Exists { path: path.clone() });
+        }
+        let mut part = path.clone().into_os_string();
+        part.push(".part");
+        let part = PathBuf::from(part);
+        let failed = |source| file_error(&part, source);
+        let mut file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(&part)
+            .map_err(failed)?;
+        if !file.metadata().map_err(failed)?.is_file() {
+            return Err(failed(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file")));
+        }
+        match file.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(Error::Busy { path: part }),
+            Err(TryLockError::Error(error)) => return Err(failed(error)),
+        }
+        let begun = begun(&file);
+        if let Some(begun) = &begun {
+            fits(begun, trust, options, &part)?;
+        }
+        let (header, position) = match begun {
+            Some(Begun { header, position, .. }) => (Some(header), position),
+            None => (None, Position::start()),
+        };
+        file.set_len(position.bytes).map_err(failed)?;
+        file.seek(SeekFrom::End(0)).map_err(failed)?;
+        let resumed = header.is_some().then(|| position.log.size());
+        let most = options.room.map_or(u64::MAX, |room| position.bytes.saturating_add(room));
+        let output = file.try_clone().map_err(failed)?;
+        let writer = Writer::resume(BufWriter::new(Box::new(output) as Box<dyn Write>), position);
+        Ok(Self {
+            path: Some((path.clone(), part)),
+            writer,
+            file: Some(file),
+            header,
+            resumed,
+            most,
+            epoch,
+            is_past,
+        })
+    }
+
+    /// The only member that can continue what was begun, if there is one.
+    pub(super) fn node(&self) -> Option<String> {
+        self.header.as_ref().filter(|_| !self.is_past).map(|header| header.node.clone())
+    }
+
+    /// What to ask for, and of which epoch.
+    pub(super) fn request(&self, options: &Options) -> (u32, ExportEvidenceRequest) {
+        let request = match &self.header {
+            None => ExportEvidenceRequest { from_index: options.from, ..ExportEvidenceRequest::default() },
+            Some(header) => {
+                let after_sequence = self.writer.position().sequence;
+                let from_index = header.log.size();
+                ExportEvidenceRequest { from_index, after_sequence, until_sequence: header.until }
+            }
+        };
+        (self.epoch, request)
+    }
+
+    /// Takes the header that a stream begins with: to write it, or to see that the log is still the same one.
+    pub(super) fn head(&mut self, node: &str, body: &[u8], trust: &Trust) -> Result<(), Error> {
+        let wrong = |reason: String| Error::Log { node: node.to_owned(), reason };
+        let Ok(Record::Header(found)) = Record::parse(body) else {
+            return Err(wrong("the log does not start with a header".into()));
+        };
+        let lacks = |reason: String| Err(Error::Lacks { node: node.to_owned(), reason });
+        // Versions before 0.2.0 give the log of the epoch at their port, whichever was asked for.
+        if found.cluster == trust.cluster() && found.epoch != self.epoch {
+            return lacks(format!("the server sent epoch {}, not {}", found.epoch, self.epoch));
+        }
+        if found.cluster != trust.cluster() || found.node != node && !self.is_past {
+            let reason = format!("the server sent the log of {:?} in cluster {}", found.node, found.cluster);
+            return Err(wrong(reason));
+        }
+        let Some(header) = &self.header else {
+            self.put(node, body)?;
+            self.header = Some(found);
+            return Ok(());
+        };
+        if found.node != header.node {
+            return lacks(format!(
+                "the server sent the log of {:?}, but the partial export is of {:?}",
+                found.node, header.node
+            ));
+        }
+        let position = self.writer.position();
+        if (found.sequence, &found.log, found.until) != (position.sequence, &position.log, header.until) {
+            let expected = format!("the continuation after entry {}", position.sequence);
+            let path = self.path.as_ref().map(|(_, part)| part.clone()).unwrap_or_default();
+            let found = format!("a log that {node} no longer has: it does not match {expected}");
+            return Err(Error::Other { path, expected: format!("the current log of {node}"), found });
+        }
+        Ok(())
+    }
+
+    /// Takes the next record, if the log is still what its header promises: else it need never end.
+    pub(super) fn put(&mut self, node: &str, body: &[u8]) -> Result<(), Error> {
+        let wrong = |reason: String| Err(Error::Log { node: node.to_owned(), reason });
+        let expected = self.writer.position().sequence.saturating_add(1);
+        let record = match self.writer.put(body) {
+            Ok(record) => record,
+            Err(evidence_log::Error::Io(source)) => return Err(self.failed(source)),
+            Err(error) => return wrong(error.to_string()),
+        };
+        let position = self.writer.position();
+        if position.bytes > self.most {
+            return Err(Error::Room { node: node.to_owned(), bytes: self.most });
+        }
+        let (Record::Entry(entry), Some(header)) = (record, &self.header) else { return Ok(()) };
+        let (found, size) = (entry.sequence, position.log.size());
+        if found != expected {
+            return wrong(format!("received entry {found}, expected entry {expected}"));
+        }
+        if found > header.until {
+            return wrong(format!(
+                "received entry {found}, but the log should have ended with entry {}",
+                header.until
+            ));
+        }
+        if size > header.size {
+            return wrong(format!("received {size} leaves, expected {}", header.size));
+        }
+        Ok(())
+    }
+
+    /// Hands what is there to the system: whoever kills the command loses little.
+    pub(super) fn flush(&mut self) -> Result<(), Error> {
+        let flushed = self.writer.output().flush();
+        flushed.map_err(|source| self.failed(source))
+    }
+
+    /// How many leaves are there, and how many there will be.
+    pub(super) fn reach(&self) -> (u64, u64) {
+        let from = self.header.as_ref().map_or(0, |header| header.log.size());
+        let all = self.header.as_ref().map_or(0, |header| header.size);
+        (self.writer.position().log.size().saturating_sub(from), all.saturating_sub(from))
+    }
+
+    /// That all that the header promises is there.
+    pub(super) fn is_there(&self, node: &str) -> Result<(), Error> {
+        let position = self.writer.position();
+        let until = self.header.as_ref().map(|header| header.until);
+        if position.is_whole() && until == Some(position.sequence) {
+            return Ok(());
+        }
+        let reason =
+            format!("the log ended after entry {}, but should extend to {until:?}", position.sequence);
+        Err(Error::Broken { node: node.to_owned(), reason, advice: String::new() })
+    }
+
+    /// Ends the file, and gives it its name.
+    pub(super) fn finish(self, node: String) -> Result<ExportSummary, Error> {
+        let Self { path, writer, file, header, resumed, .. } = self;
+        let at = path.as_ref().map_or_else(|| PathBuf::from("standard output"), |(_, part)| part.clone());
+        let failed = |source| file_error(&at, source);
+        let (sequence, size) = (writer.position().sequence, writer.position().log.size());
+        let end = writer.position().end().to_bytes();
+        let bytes = writer.position().bytes.saturating_add(evidence_log::frame(&end).len() as u64);
+        let written = writer.finish().map_err(|error| match error {
+            evidence_log::Error::Io(source) => failed(source),
+            other => Error::Log { node: node.clone(), reason: other.to_string() },
+        })?;
+        drop(written);
+        drop(header);
+        if let (Some((path, part)), Some(file)) = (&path, file) {
+            file.sync_all().map_err(failed)?;
+            // Whoever made a file of that name meanwhile keeps it.
+            match std::fs::hard_link(part, path) {
+                Ok(()) => std::fs::remove_file(part).map_err(failed)?,
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                    return Err(Error::Exists { path: path.clone() });
+                }
+                // Some file systems have no links.
+                Err(_) => std::fs::rename(part, path).map_err(failed)?,
+            }
+            if let Some(folder) = path.parent() {
+                let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
+                File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+            }
+        }
+        Ok(ExportSummary { node, sequence, size, bytes, resumed })
+    }
+
+    /// What to say of an export that ends before its end. Of one that has nothing yet nothing stays, nor of what is no log.
+    pub(super) fn abandon(&mut self, error: Error) -> Error {
+        let flushed = self.writer.output().flush();
+        if let (Error::Log { .. }, Some((_, part))) = (&error, &self.path) {
+            // If it stays, the next export says why it can't go on.
+            let _ = std::fs::remove_file(part);
+        }
+        let advice = match &self.path {
+            None => "start over".to_owned(),
+            Some((_, part)) if self.writer.position().records == 0 && flushed.is_ok() => {
+                // It is empty: if it stays, it is in nobody's way.
+                let _ = std::fs::remove_file(part);
+                "nothing was received yet: run the same command again".to_owned()
+            }
+            Some((path, part)) => format!(
+                "the partial export is in {}; run the same command again to resume it and write {}",
+                part.display(),
+                path.display()
+            ),
+        };
+        match error {
+            Error::Broken { node, reason, .. } => Error::Broken { node, reason, advice },
+            Error::Interrupted { .. } => Error::Interrupted { advice },
+            other => other,
+        }
+    }
+
+    fn failed(&self, source: io::Error) -> Error {
+        match &self.path {
+            Some((_, part)) => file_error(part, source),
+            None => file_error(Path::new("standard output"), source),
+        }
+    }
+}
+
+fn file_error(path: &Path, source: io::Error) -> Error {
+    let advice = match source.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
+            "free up space and run the same command again: an export to a file resumes where it stopped"
+        }
+        io::ErrorKind::PermissionDenied => "choose a writable location",
+        io::ErrorKind::NotFound => "create the directory first",
+        io::ErrorKind::BrokenPipe => "the reader closed the pipe",
+        _ => "choose another file",
+    };
+    Error::File { path: path.to_owned(), source, advice: advice.to_owned() }
+}
+
+/// What an earlier export has left.
+struct Begun {
+    header: Header,
+    /// Size of the log after its first entry, if that is there.
+    first: Option<u64>,
+    /// Where its last whole entry ends.
+    position: Position,
+}
+
+/// What an earlier export has left, if it has come as far as a header.
+fn begun(file: &File) -> Option<Begun> {
+    let mut reader = Reader::new(BufReader::new(file));
+    let header = reader.header().ok()?;
+    let mut first = None;
+    // Whatever it ends with, it goes on behind the last whole entry.
+    while let Ok(Some(record)) = reader.next_encoded() {
+        if let Record::Entry(entry) = record {
+            first.get_or_insert(entry.log_size);
+        }
+    }
+    Some(Begun { header, first, position: reader.whole().clone() })
+}
+
+/// That what was begun is what is asked for.
+fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<(), Error> {
+    let header = &begun.header;
+    let other = |expected: String, found: String| Error::Other { path: part.to_owned(), expected, found };
+    let (expected, found) = (trust.cluster(), header.cluster);
+    if expected != found {
+        return Err(other(format!("a log of cluster {expected}"), format!("a log of cluster {found}")));
+    }
+    let (newest, found) = (trust.view().epoch(), header.epoch);
+    let expected = options.epoch.unwrap_or(newest);
+    if expected != found {
+        return Err(other(format!("a log of epoch {expected}"), format!("a log of epoch {found}")));
+    }
+    if let Some(node) = options.node.as_ref().filter(|node| **node != header.node && found == newest) {
+        return Err(other(format!("the log of {node}"), format!("the log of {}", header.node)));
+    }
+    // It begins with the entry that has the leaf with that index.
+    let (size, from) = (header.log.size(), options.from);
+    let end = begun.first.unwrap_or_else(|| size.saturating_add(MAX_COMMANDS as u64));
+    if from != size && !(size..end).contains(&from) {
+        let expected = format!("a log starting at size {from}");
+        return Err(other(expected, format!("a log starting at size {size}")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::evidence_log::Entry;
+    use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+    use fairpost_proto::leaf::{Leaf, Round};
+    use fairpost_proto::merkle::Frontier;
+
+    use super::*;
+    use crate::blame::tests::trust;
+
+    /// A file for the log of n1, which is to have three entries and no leaf.
+    fn target(folder: &Path, room: Option<u64>) -> ExportFile {
+        let trust = trust("post");
+        let out = Some(folder.join("n1.evidence"));
+        let options = Options { node: None, epoch: None, out, from: 0, room };
+        let mut target = ExportFile::open(&trust, &options).unwrap();
+        let header = Header {
+            cluster: trust.cluster(),
+            epoch: 0,
+            view: trust.view().digest(),
+            node: "n1".into(),
+            sequence: 0,
+            log: Frontier::new(),
+            until: 3,
+            size: 0,
+        };
+        target.head("n1", &header.to_bytes(), &trust).unwrap();
+        target
+    }
+
+    fn entry(sequence: u64, leaves: Vec<Leaf>) -> Vec<u8> {
+        let (time, log_size, log_root) = (Timestamp::EPOCH, leaves.len() as u64, Frontier::new().root());
+        Entry { sequence, time, log_size, log_root, leaves, votes: vec![] }.to_bytes()
+    }
+
+    #[test]
+    fn a_log_that_is_not_what_its_header_promises_is_refused_and_nothing_of_it_stays() {
+        let leaf = Leaf {
+            exchange: ExchangeId::new([7; 32]),
+            round: Round::FIRST,
+            verdict: Verdict::Expired,
+            time: Timestamp::EPOCH,
+            nro: Digest::of(b"nro"),
+            evidence: None,
+        };
+        let cases = [
+            (vec![entry(1, vec![]), entry(1, vec![])], "received entry 1, expected entry 2"),
+            (vec![entry(2, vec![])], "received entry 2, expected entry 1"),
+            ((1..=4).map(|sequence| entry(sequence, vec![])).collect(), "should have ended with entry 3"),
+            (vec![entry(1, vec![leaf])], "received 1 leaves, expected 0"),
+        ];
+        for (sent, problem) in cases {
+            let folder = tempfile::tempdir().unwrap();
+            let mut target = target(folder.path(), None);
+            let (last, before) = sent.split_last().unwrap();
+            before.iter().for_each(|entry| target.put("n1", entry).unwrap());
+            let refused = target.put("n1", last).unwrap_err();
+            let said = target.abandon(refused).to_string();
+            assert!(said.contains(problem), "{said}");
+            assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "{problem}");
+        }
+    }
+
+    #[test]
+    fn a_log_takes_no_more_room_than_it_was_given() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut target = target(folder.path(), Some(200));
+        let mut taken = (1..=3).map(|sequence| target.put("n1", &entry(sequence, vec![])));
+        assert!(matches!(taken.find_map(Result::err), Some(Error::Room { bytes: 200, .. })));
+    }
+}

@@ -1,0 +1,78 @@
+//! Finds a member's servers of all epochs on this machine. The operator passes the one configuration file that the
+//! systemd unit uses, and commands find the [directories](layout) of later epochs from there.
+
+use std::path::{Path, PathBuf};
+
+use fairpost_node::config::Config;
+use fairpost_node::epochs::known::Files;
+use fairpost_node::epochs::{joining, layout};
+
+use crate::settings::Error;
+
+/// A server's stage in its lifecycle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LifecycleStage {
+    /// It waits for its epoch.
+    Joining,
+    /// It has a share, or should have one.
+    Serving,
+    /// It is over.
+    Retired,
+}
+
+/// A member's server of one epoch on this machine.
+#[derive(Clone, Debug)]
+pub struct LocalServer {
+    /// Its configuration's file.
+    pub path: PathBuf,
+    /// How far it is.
+    pub stage: LifecycleStage,
+}
+
+/// The epoch with this configuration and the later ones, the oldest first. A configuration that can't be read is
+/// listed, for whoever uses it to explain.
+pub fn all(config: &Path) -> Vec<LocalServer> {
+    let later =
+        Config::load_from_outside(config).map(|first| layout::later_epochs(&first.data)).unwrap_or_default();
+    let later = later.into_iter().map(|(_, directory)| directory.join(layout::CONFIG));
+    let server = |path: PathBuf| {
+        let stage = match Config::load_from_outside(&path) {
+            Ok(config) if Files::new(&config.data).is_retired() => LifecycleStage::Retired,
+            Ok(config) if joining::due(&config).is_ok_and(|due| !due.is_nothing()) => LifecycleStage::Joining,
+            _ => LifecycleStage::Serving,
+        };
+        LocalServer { path, stage }
+    };
+    std::iter::once(config.to_owned()).chain(later).map(server).collect()
+}
+
+/// The configurations of those that have not retired, the oldest first.
+///
+/// # Errors
+///
+/// [`Error::Retired`] if there is none.
+pub fn running(config: &Path) -> Result<Vec<PathBuf>, Error> {
+    let running = all(config).into_iter().filter(|server| server.stage != LifecycleStage::Retired);
+    let running: Vec<_> = running.map(|server| server.path).collect();
+    if running.is_empty() { Err(Error::Retired { path: config.to_owned() }) } else { Ok(running) }
+}
+
+/// The same without one that still waits for its epoch, unless there is no other.
+///
+/// # Errors
+///
+/// As [`running`].
+pub fn serving(config: &Path) -> Result<Vec<PathBuf>, Error> {
+    let serving = all(config).into_iter().filter(|server| server.stage == LifecycleStage::Serving);
+    let serving: Vec<_> = serving.map(|server| server.path).collect();
+    if serving.is_empty() { running(config) } else { Ok(serving) }
+}
+
+/// The configuration of the newest that serves.
+///
+/// # Errors
+///
+/// As [`running`].
+pub fn newest(config: &Path) -> Result<PathBuf, Error> {
+    Ok(serving(config)?.pop().unwrap_or_else(|| config.to_owned()))
+}
