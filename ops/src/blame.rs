@@ -12,7 +12,7 @@ mod render;
 use std::collections::BTreeSet;
 
 use fairpost_api::v1::{
-    Blames, ClearBlameRequest, GetBlamesRequest, GetRefusalsRequest, SigningRefusal as RefusalMessage,
+    Blames, ClearBlameRequest, GetBlamesRequest, GetRefusalsRequest, Refusal as RefusalMessage,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::misconduct::{self, Culprit, Misconduct};

@@ -128,7 +128,7 @@ pub async fn make(
         let blames = blame::ask(cluster, None).await?;
         archive.json("blames.json", &blame::Report::new(view, &blames))?;
         let refusals = blame::refusals(cluster).await?;
-        archive.json("refusals.json", &blame::Refusals::new(view, &refusals))?;
+        archive.json("refusals.json", &blame::SigningRefusalReport::new(view, &refusals))?;
         let metrics = cluster.each(async |mut client| {
             client.get_metrics(GetMetricsRequest {}).await.map(|answer| answer.into_inner().prometheus)
         });
@@ -262,7 +262,7 @@ mod tests {
         let paths = |names: &[&str]| names.iter().map(|name| folder.join(name)).collect();
         let options = Options { out: folder.join("bundle.tar"), logs: paths(logs) };
         let subject = CheckTargets { configs: paths(configs), cluster: None, patience: Duration::ZERO };
-        let checked = doctor::Report { version: 1, worst: doctor::Level::Ok, checks: vec![] };
+        let checked = doctor::Report { version: 1, worst: doctor::Severity::Ok, checks: vec![] };
         make(&options, &subject, &checked, Timestamp::EPOCH).await
     }
 

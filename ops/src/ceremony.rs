@@ -140,7 +140,7 @@ pub struct GeneratedKey {
     /// The members by name, and how they are.
     pub members: Vec<Member>,
     /// What members did that no honest one does.
-    pub misdeeds: Vec<Misconduct>,
+    pub misdeeds: Vec<ProtocolViolation>,
     /// The trust file's content.
     #[serde(skip)]
     pub trust: Trust,
@@ -160,7 +160,7 @@ pub struct Member {
 
 /// A member's violation of the protocol.
 #[derive(Clone, Debug, Serialize)]
-pub struct Misconduct {
+pub struct ProtocolViolation {
     /// In which attempt.
     pub attempt: u32,
     pub member: String,
@@ -452,7 +452,7 @@ async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: 
     let progress = ceremony.progress();
     let name =
         |index: u16| proposal.member(index).map_or_else(String::new, |(member, _)| member.name.clone());
-    let misdeeds = progress.misdeeds.iter().map(|misdeed| Misconduct {
+    let misdeeds = progress.misdeeds.iter().map(|misdeed| ProtocolViolation {
         attempt: misdeed.attempt,
         member: name(misdeed.member),
         what: misdeed.offence.to_string(),

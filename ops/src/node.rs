@@ -202,7 +202,7 @@ impl PreviousEpoch {
     }
 
     /// Writes what is new of it into the folder of the server that joins; gives what its configuration says.
-    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::JoinMode, Error> {
+    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::Joins, Error> {
         let text = armor::encode(armor::TRUST, &self.trust.to_bytes());
         CreatedFiles::public(&files.file(folder, BEFORE), &text)?;
         let share = match &self.member {
@@ -216,7 +216,7 @@ impl PreviousEpoch {
                 Some(BEFORE_SHARE.into())
             }
         };
-        Ok(config::JoinMode { change: CHANGE.into(), trust: BEFORE.into(), share })
+        Ok(config::Joins { change: CHANGE.into(), trust: BEFORE.into(), share })
     }
 }
 
@@ -270,10 +270,10 @@ struct Configuration<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<&'a Path>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    joins: Option<config::JoinMode>,
+    joins: Option<config::Joins>,
 }
 
-fn configuration(new: &NewServer<'_>, joins: Option<config::JoinMode>) -> Result<String, Error> {
+fn configuration(new: &NewServer<'_>, joins: Option<config::Joins>) -> Result<String, Error> {
     let own = new.own.as_ref();
     let values = Configuration {
         name: new.name,

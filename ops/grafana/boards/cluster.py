@@ -6,7 +6,7 @@ TITLE = "Fairpost / Cluster"
 
 
 def members(selected):
-    """Counts the members that report 1. A compromised one can serve any value and any number of series, but counts once."""
+    """Counts the members that report 1. A compromised one counts once, whatever values and series it serves."""
     return f"sum(max by (instance) ({selected} == bool 1))"
 
 

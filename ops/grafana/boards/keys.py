@@ -41,7 +41,7 @@ PANELS = [
     ),
     panel(
         "Key share states",
-        "Members by the state of their key share. waiting: after a start, until peers confirm that it was not rolled back.",
+        "Members by key share state. waiting: after a start, until peers confirm that it was not rolled back.",
         "none",
         [(f"sum by (state) ({series('fairpost_share_state')})", "{{state}}")],
         stacked=True,

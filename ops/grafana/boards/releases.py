@@ -118,7 +118,7 @@ PANELS = [
     ),
     panel(
         "Connections",
-        "Connections by kind: members and operators (known), all others (strangers), and not yet identified (handshakes).",
+        "By kind: members and operators (known), all others (strangers), not yet identified (handshakes).",
         "none",
         [(f"sum by (kind) ({series('fairpost_connections')})", "{{kind}}")],
         min=0,

@@ -197,7 +197,7 @@ fn verify_records(
     decided: &mut Decided,
 ) -> Result<AuditedRecords, Error> {
     let verified = records::verify(&source.path, trust, |record| decided.add(&record.leaf));
-    let records::Verified { records, replaces_log, problem } = verified.map_err(|error| {
+    let records::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
         let cause = match error {
             crate::backup::Error::Io { source, .. } => source,
             other => io::Error::other(other),

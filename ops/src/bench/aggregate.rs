@@ -7,7 +7,7 @@ use fairpost_proto::view::View;
 use super::load::CompletedExchange;
 use super::report::{self, Report};
 use super::sampler::ServerSample;
-use super::{Options, bound, numbers};
+use super::{Options, crypto_bound, percentiles};
 
 /// What was measured during the timed part of a run.
 pub(super) struct TimedResults {
@@ -47,13 +47,13 @@ pub(super) fn report(
     options: &Options,
     view: &View,
     seen: &RunMeasurements,
-    bench: &bound::CryptoBenchmark<'_>,
+    bench: &crypto_bound::CryptoBenchmark<'_>,
 ) -> Report {
     let (clock, counted) = (&seen.clock, &seen.counted);
     let seconds = (clock.stopped - clock.started).as_secs_f64();
     let rate = counted.len() as f64 / seconds;
     let (quorum, token_batch) = (view.quorum(), clock.token_batch());
-    let shape = bound::RunParameters {
+    let shape = crypto_bound::RunParameters {
         n: quorum.n(),
         q: quorum.q(),
         batch: batch(clock),
@@ -65,7 +65,7 @@ pub(super) fn report(
     let operations = bench.costs(&shape);
     let seconds_per_exchange: f64 = operations.iter().map(|cost| cost.seconds_per_exchange).sum();
     let bound_per_second = cores as f64 / seconds_per_exchange;
-    let latency_seconds = numbers::latency(counted.iter().map(|done| done.redeem));
+    let latency_seconds = percentiles::latency(counted.iter().map(|done| done.redeem));
     let proofs: Vec<Duration> = counted.iter().filter_map(|done| done.proof).collect();
     let nodes: Vec<report::Node> =
         clock.before.iter().zip(&clock.after).map(|(before, after)| node(before, after, rate)).collect();
@@ -86,7 +86,7 @@ pub(super) fn report(
         bound_per_second,
         share_of_bound: rate / bound_per_second,
         latency_seconds,
-        proof_latency_seconds: options.proof.then(|| numbers::latency(proofs.into_iter())),
+        proof_latency_seconds: options.proof.then(|| percentiles::latency(proofs.into_iter())),
         stages: stages(clock),
         bound: report::CryptoBound { cores, seconds_per_exchange, operations },
         unavoidable: options.disk.as_ref().map(|_| {
@@ -127,8 +127,8 @@ fn node(before: &ServerSample, after: &ServerSample, rate: f64) -> report::Node 
 
 impl TimedResults {
     /// What all nodes measured while it ran.
-    fn histograms(&self) -> numbers::Histograms {
-        let mut all = numbers::Histograms::new();
+    fn histograms(&self) -> percentiles::Histograms {
+        let mut all = percentiles::Histograms::new();
         for (before, after) in self.before.iter().zip(&self.after) {
             for (name, histogram) in &after.histograms {
                 let since = histogram.clone().since(before.histograms.get(name));
@@ -151,7 +151,7 @@ pub(super) fn cores() -> usize {
 
 /// The nearest whole number of a size.
 pub(super) fn whole(size: f64) -> usize {
-    (size.round() as usize).clamp(1, bound::MOST_TOKENS)
+    (size.round() as usize).clamp(1, crypto_bound::MOST_TOKENS)
 }
 
 fn stages(clock: &TimedResults) -> Vec<report::StageLatency> {

@@ -57,7 +57,7 @@ impl MetricsSampler {
             let status = client.get_node_status(GetNodeStatusRequest {}).await.map_err(silent)?.into_inner();
             let at = Instant::now();
             let metrics = client.get_metrics(GetMetricsRequest {}).await.map_err(silent)?.into_inner();
-            Ok(ServerSample { at, status, histograms: numbers::parse(&metrics.prometheus) })
+            Ok(ServerSample { at, status, histograms: percentiles::parse(&metrics.prometheus) })
         }))
         .await
     }

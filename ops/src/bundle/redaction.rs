@@ -191,7 +191,7 @@ mod tests {
         let check = |subject: &str, found: String| doctor::Check {
             check: "trust file",
             subject: subject.into(),
-            level: doctor::Level::Failure,
+            level: doctor::Severity::Failure,
             found,
             advice: "put the right one to /etc/fairpost/n1/cluster.trust".into(),
         };
@@ -201,7 +201,7 @@ mod tests {
         assert!(nothing.contains(BEGIN) && other.ends_with("-----BEGIN FAIRPOST CARD-----"), "{wrong:?}");
         let checks =
             vec![check("n1", nothing.clone()), check("n2", other.clone()), check("n3", "none".into())];
-        let report = doctor::Report { version: 1, worst: doctor::Level::Failure, checks };
+        let report = doctor::Report { version: 1, worst: doctor::Severity::Failure, checks };
         let json = serde_json::to_string_pretty(&report).unwrap();
         assert_eq!(Redaction::default().redact(&json), json);
         let log = format!("12:00:01 ERROR {other}\n12:00:02 INFO ready\n12:00:03 INFO stopped\n");

@@ -29,7 +29,7 @@ use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use tonic::{Code, Status};
 
-use super::guard;
+use super::history_guard;
 use super::resharing::reshare;
 use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, Server, connect, prepare, statuses, timed};
 use super::view_signing::{end, found, propose, signed};

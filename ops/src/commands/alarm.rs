@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_ops::alarm::{self, AcknowledgeRequest, List};
+use fairpost_ops::alarm::{self, AcknowledgeRequest, AlarmList};
 use fairpost_ops::operator;
 use fairpost_ops::status::{self, State};
 use fairpost_proto::ids::{Span, Timestamp};
@@ -63,8 +63,8 @@ impl RunCommand for Alarm {
         match self {
             Self::List { cluster, output } => {
                 let report = block_on(status::survey(&cluster.glance()?))??;
-                let list = List::new(&report);
-                output.show(&list, List::table)?;
+                let list = AlarmList::new(&report);
+                output.show(&list, AlarmList::table)?;
                 Ok(match report.state {
                     State::Unreached => TEMPORARY_FAILURE.into(),
                     _ if list.is_loud() => DEGRADED.into(),

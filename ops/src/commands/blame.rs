@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::Parser;
 use fairpost_ops::blame::{self, Report};
-use fairpost_ops::cluster::Said;
+use fairpost_ops::cluster::MemberResponse;
 use fairpost_proto::misconduct::Conviction;
 use fairpost_proto::view::View;
 

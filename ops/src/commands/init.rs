@@ -8,7 +8,7 @@ use clap::Parser;
 use fairpost_ops::init::{self, CreatedCluster, Options};
 use fairpost_ops::operator;
 
-use super::proposal::ParameterArgs;
+use super::proposal::Rules;
 use crate::RunCommand;
 use crate::cli::{ExitError, print, whole};
 
@@ -39,7 +39,7 @@ pub(crate) struct Init {
     #[arg(long, default_value = "demo")]
     name: String,
     #[command(flatten)]
-    rules: ParameterArgs,
+    rules: Rules,
 }
 
 impl RunCommand for Init {

@@ -9,7 +9,7 @@ use anyhow::{anyhow, bail};
 use clap::{Args, Parser};
 use fairpost_node::keys::public_file;
 use fairpost_ops::ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
-use fairpost_ops::change::Edit;
+use fairpost_ops::change::ConfigEdit;
 use fairpost_ops::operator::{Operator, read_key};
 use fairpost_ops::{proposal, settings};
 use fairpost_proto::armor;

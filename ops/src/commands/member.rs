@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use fairpost_ops::change::Edit;
-use fairpost_ops::member::{self, Error, LeaderChange, List};
+use fairpost_ops::change::ConfigEdit;
+use fairpost_ops::member::{self, Error, LeaderChange, MemberList};
 use fairpost_ops::status;
 
 use crate::RunCommand;
@@ -116,7 +116,7 @@ impl RunCommand for Member {
             Self::List { cluster, output } => {
                 let cluster = cluster.glance()?;
                 let report = block_on(status::report(&cluster))??;
-                output.show(&List::new(cluster.view(), &report), List::table)?;
+                output.show(&MemberList::new(cluster.view(), &report), MemberList::table)?;
                 Ok(report.state.exit_code().into())
             }
             Self::StepDown { cluster, member, to, output } => {

@@ -9,7 +9,7 @@ use clap::Parser;
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::EncodePublicKey as _;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
-use fairpost_ops::change::Edit;
+use fairpost_ops::change::ConfigEdit;
 use fairpost_ops::operator;
 use fairpost_proto::chain::key_id;
 use rand::rngs::OsRng;

@@ -24,7 +24,7 @@ impl RunCommand for Refusals {
     fn run(self) -> anyhow::Result<ExitCode> {
         let cluster = self.cluster.open()?;
         let said = block_on(blame::refusals(&cluster))??;
-        self.output.show(&blame::Refusals::new(cluster.view(), &said), refusals_table)?;
+        self.output.show(&blame::SigningRefusalReport::new(cluster.view(), &said), refusals_table)?;
         Ok(answered(&said))
     }
 }

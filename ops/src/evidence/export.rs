@@ -12,7 +12,7 @@ use tonic::Streaming;
 use super::export_file::ExportFile;
 use super::replicas::{EpochReplicas, is_archived};
 use crate::cluster::{Cluster, OperatorKeyRejected, in_epoch};
-use crate::member::{Unknown, find};
+use crate::member::{UnknownMember, find};
 use crate::status::explain;
 
 /// What to export, and where to.
@@ -52,7 +52,7 @@ pub struct ExportSummary {
 pub enum Error {
     /// The view has no such member.
     #[error(transparent)]
-    NoMember(#[from] Unknown),
+    NoMember(#[from] UnknownMember),
     /// The members refuse the operator's key.
     #[error(transparent)]
     Stranger(#[from] OperatorKeyRejected),
