@@ -2,7 +2,8 @@
 //!
 //! # Specification
 //!
-//! 1. Unless departing members are still [needed](super::history_guard), the change is sent to all servers of the next epoch.
+//! 1. Unless departing members are still [needed](super::history_guard), the change is sent to all servers of the next
+//!    epoch.
 //! 2. Those servers generate new key shares among themselves ([`super::resharing`]).
 //! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
 //!    After a loss of quorum the new servers sign it, and the approved change sets the start time
