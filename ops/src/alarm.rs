@@ -1,10 +1,10 @@
-//! What is wrong with a cluster, and that its operators know of it.
+//! Listing and acknowledging alarms.
 //!
 //! # Specification
 //!
-//! An acknowledgement covers one kind of alarm of one member, or of the whole cluster, until a time. The members keep it, so that all
-//! operators, the status page and the alerts know of it. It counts when more than `f` of them tell it
-//! ([`Acknowledgement`]).
+//! An acknowledgement covers one kind of alarm, of one member or of the whole cluster, until it expires. The members
+//! store it, so all operators, the status page and the alerts see it. It is in effect when more than `f` members report
+//! it ([`Acknowledgement`]).
 
 use fairpost_api::v1::AcknowledgeAlarmRequest;
 use fairpost_node::telemetry::assess::{Acknowledgement, Alarm, Kind, Report};
@@ -12,8 +12,8 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;
 use serde::Serialize;
 
-use crate::cluster::{Cluster, Said, Stranger};
-use crate::member::{Unknown, find};
+use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
+use crate::member::{UnknownMember, find};
 use crate::table;
 
 /// The version of the JSON form.
@@ -24,33 +24,27 @@ const VERSION: u32 = 1;
 pub enum Error {
     /// There is no such member.
     #[error(transparent)]
-    Unknown(#[from] Unknown),
+    Unknown(#[from] UnknownMember),
     /// There is no such kind.
-    #[error("there is no alarm of the kind {word:?}; there are {}", Kind::ALL.map(Kind::word).join(", "))]
-    Kind {
-        /// The word.
-        word: String,
-    },
+    #[error("unknown alarm kind {word:?}; the kinds are {}", Kind::ALL.map(Kind::word).join(", "))]
+    Kind { word: String },
     /// It is about a member, and none was named; or the other way round.
-    #[error("{kind} is about {}", if kind.is_members() { "one member: name it" } else { "the whole cluster: name no member" })]
-    Whose {
-        /// The kind.
-        kind: Kind,
-    },
+    #[error("the alarm {kind} applies to {}", if kind.is_members() { "one member: specify which" } else { "the whole cluster: don't specify a member" })]
+    Whose { kind: Kind },
     /// There is nothing to acknowledge.
-    #[error("nothing is wrong with {whose} now: to acknowledge what may come, name its kind with --alarm")]
+    #[error("{whose} has no active alarm: to acknowledge one in advance, specify its kind with --alarm")]
     Nothing {
         /// Whose alarms were looked for.
         whose: String,
     },
     /// The operator's key is none of the cluster's.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
 }
 
 /// Serialised, the JSON form of `fairpostctl alarm list`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct List {
+pub struct AlarmList {
     /// Version of this form: 1.
     pub version: u32,
     /// The cluster's id.
@@ -61,7 +55,7 @@ pub struct List {
     pub acknowledged: Vec<Acknowledgement>,
 }
 
-impl List {
+impl AlarmList {
     /// The alarms of this report.
     pub fn new(report: &Report) -> Self {
         let (cluster, alarms) = (report.cluster.clone(), report.alarm_details.clone());
@@ -86,13 +80,13 @@ impl List {
             ]
         });
         let mut text = match self.alarms.as_slice() {
-            [] => "nothing alarms\n".to_owned(),
+            [] => "no active alarms\n".to_owned(),
             _ => table::text(std::iter::once(head).chain(rows)),
         };
         for known in &self.acknowledged {
             let Acknowledgement { alarm, member, until, by, comment } = known;
             let is_now = self.alarms.iter().any(|now| now.alarm == Some(*alarm) && now.member == *member);
-            let over = if is_now { "" } else { ", which is over" };
+            let over = if is_now { "" } else { ", no longer active" };
             let whose = member.as_deref().map(|member| format!(" of {member}")).unwrap_or_default();
             let comment = if comment.is_empty() { String::new() } else { format!(": {comment}") };
             let by = by.get(..12).unwrap_or(by);
@@ -109,16 +103,16 @@ fn day(time: &str) -> &str {
     time.get(..10).unwrap_or(time)
 }
 
-/// What is to be acknowledged, or no more.
+/// The alarms to acknowledge, or to stop acknowledging.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct AcknowledgeRequest {
     /// The member that it is about, if it is about one.
     pub member: Option<String>,
     /// The kinds: never none.
     pub kinds: Vec<Kind>,
 }
 
-impl Wanted {
+impl AcknowledgeRequest {
     /// These kinds of alarms of a member, or of the whole cluster; without any, those that it has now, or, `to_forget`, that are
     /// acknowledged.
     ///
@@ -163,7 +157,7 @@ impl Wanted {
         cluster: &Cluster,
         until: Timestamp,
         comment: &str,
-    ) -> Result<Vec<Said<()>>, Stranger> {
+    ) -> Result<Vec<MemberResponse<()>>, OperatorKeyRejected> {
         cluster
             .each(async |mut client| {
                 for kind in &self.kinds {
@@ -183,7 +177,7 @@ impl Wanted {
 }
 
 /// Whether what these members have taken counts.
-pub fn counts<T>(view: &View, said: &[Said<T>]) -> bool {
+pub fn counts<T>(view: &View, said: &[MemberResponse<T>]) -> bool {
     said.iter().filter(|(_, answer)| answer.is_ok()).count() > view.quorum().f()
 }
 
@@ -206,21 +200,21 @@ mod tests {
         let report = Report::new(view, &probes, Timestamp::from_seconds(1).unwrap());
         let wanted = |member: Option<&str>, words: &[&str]| {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-            Wanted::new(view, &report, member, &words, false)
+            AcknowledgeRequest::new(view, &report, member, &words, false)
         };
         assert_eq!(wanted(Some("n4"), &[]).unwrap().kinds, [Kind::NoAnswer]);
         assert_eq!(wanted(Some("n4"), &["disk", "disk"]).unwrap().kinds, [Kind::Disk]);
         for (member, words, says) in [
             (Some("n9"), &[][..], "the members are n1"),
-            (Some("n4"), &["gone"], "there are no-answer, not-ready"),
+            (Some("n4"), &["gone"], "the kinds are no-answer, not-ready"),
             (Some("n4"), &["fork"], "the whole cluster"),
             (None, &["disk"], "one member"),
-            (None, &[], "nothing is wrong with the cluster as a whole"),
+            (None, &[], "the cluster as a whole has no active alarm"),
         ] {
             let error = wanted(member, words).unwrap_err().to_string();
             assert!(error.contains(says), "{says:?}: {error}");
         }
-        let list = List::new(&report);
+        let list = AlarmList::new(&report);
         assert!(list.is_loud() && list.table().contains("no-answer  n4      no"), "{}", list.table());
     }
 }

@@ -1,24 +1,24 @@
-//! A file for whoever helps: how nodes and cluster are, without secrets and without personal data.
+//! The support bundle: the state of servers and cluster, without secrets or personal data.
 //!
 //! # Specification
 //!
 //! A tar archive. Every file in it is text, and passes through [`Redaction`] before it is written:
 //!
-//! | file | what |
+//! | file | content |
 //! |---|---|
-//! | `about.json` | when, which program, which kernel, how many processors, how much memory |
-//! | `status.json`, `blames.json`, `refusals.json`, `certificates.json`, `doctor.json` | what the verbs of these names print |
-//! | `metrics/`*node*`.prom` | what each node measures |
-//! | `config/`*node*`.json` | each value of a node's configuration and where it comes from |
-//! | `logs/`*file* | the ends of log files that were named; a second one of the same name has a number behind it |
+//! | `about.json` | time, program version, kernel, processors and memory |
+//! | `status.json`, `blames.json`, `refusals.json`, `certificates.json`, `doctor.json` | those subcommands' output |
+//! | `metrics/`*node*`.prom` | each server's metrics |
+//! | `config/`*node*`.json` | each configuration value and its source |
+//! | `logs/`*file* | the tails of the given log files; duplicate names get a number |
 //!
 //! # Guarantees
 //!
-//! No file of keys is put in. Mail addresses, secrets of the nodes whose configurations were named (looked for in every encoding in which
-//! they lie in their files), and PEM blocks, also those that are cut off or torn apart, are replaced, wherever they stand (tests
-//! `addresses_and_secrets_are_replaced_wherever_they_stand`, `a_key_that_is_cut_off_is_replaced_too`,
-//! `the_doctor_says_what_is_wrong_and_a_bundle_holds_no_secret_and_no_address`). As long as such a secret can't be read, no log is put in
-//! (`no_log_is_put_in_while_a_secret_is_not_known`).
+//! No key file is included. Mail addresses, the secrets of the servers whose configurations were given (in every
+//! encoding that their files use), and PEM blocks, even truncated or split ones, are redacted wherever they occur
+//! (tests `addresses_and_secrets_are_replaced_wherever_they_stand`, `a_key_that_is_cut_off_is_replaced_too`,
+//! `the_doctor_says_what_is_wrong_and_a_bundle_holds_no_secret_and_no_address`). If such a secret can't be read, no log
+//! is included (`no_log_is_put_in_while_a_secret_is_not_known`).
 
 mod redaction;
 
@@ -32,8 +32,8 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
-use crate::cluster::Stranger;
-use crate::doctor::Subject;
+use crate::cluster::OperatorKeyRejected;
+use crate::doctor::CheckTargets;
 use crate::settings::{self, Settings};
 use crate::status::{self, probe};
 use crate::{blame, cert, doctor};
@@ -48,35 +48,27 @@ const LOG: u64 = 4 << 20;
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// What must not get out can't be looked for.
     #[error(
-        "no log is put in while the secrets of the nodes are not known: {problem}; mend that, or leave out --log"
+        "can't include logs, because the servers' secrets can't be read and so can't be redacted: {problem}; fix \
+         that, or omit --log"
     )]
     Unknown {
         /// Which file can't be read, and why.
         problem: String,
     },
     /// The file is there already.
-    #[error("{path} is there already, and was not touched; choose another file")]
-    Exists {
-        /// The file.
-        path: PathBuf,
-    },
+    #[error("{path} already exists, and was not changed; choose another file")]
+    Exists { path: PathBuf },
     /// The members refuse the operator's key.
     #[error(transparent)]
-    Stranger(#[from] Stranger),
+    Stranger(#[from] OperatorKeyRejected),
     /// A report can't be written down.
     #[error("can't write {name}: {source}")]
     Json {
         /// The report.
         name: String,
-        /// Why.
         source: serde_json::Error,
     },
 }
@@ -109,7 +101,7 @@ struct About {
 /// key. What is half written is removed.
 pub async fn make(
     options: &Options,
-    subject: &Subject,
+    subject: &CheckTargets,
     checked: &doctor::Report,
     now: Timestamp,
 ) -> Result<Vec<String>, Error> {
@@ -136,7 +128,7 @@ pub async fn make(
         let blames = blame::ask(cluster, None).await?;
         archive.json("blames.json", &blame::Report::new(view, &blames))?;
         let refusals = blame::refusals(cluster).await?;
-        archive.json("refusals.json", &blame::Refusals::new(view, &refusals))?;
+        archive.json("refusals.json", &blame::SigningRefusalReport::new(view, &refusals))?;
         let metrics = cluster.each(async |mut client| {
             client.get_metrics(GetMetricsRequest {}).await.map(|answer| answer.into_inner().prometheus)
         });
@@ -269,8 +261,8 @@ mod tests {
     async fn bundle(folder: &Path, configs: &[&str], logs: &[&str]) -> Result<Vec<String>, Error> {
         let paths = |names: &[&str]| names.iter().map(|name| folder.join(name)).collect();
         let options = Options { out: folder.join("bundle.tar"), logs: paths(logs) };
-        let subject = Subject { configs: paths(configs), cluster: None, patience: Duration::ZERO };
-        let checked = doctor::Report { version: 1, worst: doctor::Level::Ok, checks: vec![] };
+        let subject = CheckTargets { configs: paths(configs), cluster: None, patience: Duration::ZERO };
+        let checked = doctor::Report { version: 1, worst: doctor::Severity::Ok, checks: vec![] };
         make(&options, &subject, &checked, Timestamp::EPOCH).await
     }
 

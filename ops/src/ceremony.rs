@@ -1,8 +1,9 @@
-//! Runs a key ceremony: has it begin, shows how far it is, and fetches what it made.
+//! Drives the key ceremony (distributed key generation): starts it, reports progress, and fetches the result.
 //!
-//! The nodes make the key among themselves; nothing secret comes by here. What a node says about the ceremony is believed once
-//! `f + 1` say the same, since one of them is honest. The trust file is taken only from a transcript that holds
-//! ([`Transcript::check`]), for the proposal at hand; and the key is made when `f + 1` nodes have it.
+//! The servers generate the key among themselves; no secret passes through this program. A report about the ceremony is
+//! trusted once `f + 1` servers agree on it, since one of them is honest. The trust file is taken only from a valid
+//! transcript ([`Transcript::check`]) for the given proposal, and the ceremony is complete when `f + 1` servers have
+//! the key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -53,22 +54,22 @@ pub enum Error {
         members: Vec<String>,
     },
     /// Nobody lets the attempt begin.
-    #[error("no attempt can begin: {0}")]
+    #[error("can't start a key generation attempt: {0}")]
     Refused(String),
     /// The attempt can't finish.
     #[error(
-        "attempt {attempt} can't finish: {why}{}; {}",
+        "key generation attempt {attempt} can't finish: {why}{}; {}",
         if named.is_empty() { String::new() } else { format!(" (see {})", named.join(", ")) },
         match (fixed, named.is_empty()) {
-            (true, _) => "its key is fixed, so it takes another proposal",
-            (false, true) => "run this again with --again",
-            (false, false) => "run this again with --again, and where a member can be spared, --without it",
+            (true, _) => "its key is already determined, so a new proposal is required",
+            (false, true) => "rerun this command with --again",
+            (false, false) => "rerun this command with --again, and exclude the failing member with --without if it \
+                can be spared",
         }
     )]
     Dead {
         /// Which attempt.
         attempt: u32,
-        /// Why.
         why: String,
         /// The members that are named in it.
         named: Vec<String>,
@@ -77,22 +78,22 @@ pub enum Error {
     },
     /// It takes longer than one wanted to wait.
     #[error(
-        "the key ceremony waits: {waiting}; it goes on by itself when they are there, and this command can be run again"
+        "the key ceremony is waiting: {waiting}; it resumes automatically when those members are back, and this \
+         command can be rerun"
     )]
     Waiting {
         /// For whom and what.
         waiting: String,
     },
     /// A transcript does not hold.
-    #[error("the transcript of {node} does not hold: {source}")]
+    #[error("the key ceremony transcript from {node} is invalid: {source}")]
     Transcript {
         /// Who gave it.
         node: String,
-        /// What is wrong with it.
         source: Box<TranscriptError>,
     },
     /// A transcript is of another proposal.
-    #[error("the transcript of {node} is of proposal {found}, and this is {expected}")]
+    #[error("the key ceremony transcript from {node} is for proposal {found}, not {expected}")]
     Other {
         /// Who gave it.
         node: String,
@@ -116,18 +117,18 @@ pub struct Options {
     pub timeout: Duration,
 }
 
-/// How far it is, in words.
+/// The ceremony's progress, as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct ProgressLine {
     /// How many of the six steps are done.
     pub done: u8,
     /// What is going on, and for whom it waits.
     pub text: String,
 }
 
-/// A key that was made.
+/// The result of a completed ceremony.
 #[derive(Clone, Debug, Serialize)]
-pub struct Made {
+pub struct GeneratedKey {
     /// The version of this form.
     pub version: u32,
     /// The cluster's id.
@@ -139,7 +140,7 @@ pub struct Made {
     /// The members by name, and how they are.
     pub members: Vec<Member>,
     /// What members did that no honest one does.
-    pub misdeeds: Vec<Misdeed>,
+    pub misdeeds: Vec<ProtocolViolation>,
     /// The trust file's content.
     #[serde(skip)]
     pub trust: Trust,
@@ -148,7 +149,6 @@ pub struct Made {
 /// A member at the end.
 #[derive(Clone, Debug, Serialize)]
 pub struct Member {
-    /// Its name.
     pub name: String,
     /// Whether it took part.
     pub participated: bool,
@@ -158,12 +158,11 @@ pub struct Member {
     pub share: bool,
 }
 
-/// What a member did.
+/// A member's violation of the protocol.
 #[derive(Clone, Debug, Serialize)]
-pub struct Misdeed {
+pub struct ProtocolViolation {
     /// In which attempt.
     pub attempt: u32,
-    /// Its name.
     pub member: String,
     /// What it did.
     pub what: String,
@@ -196,8 +195,8 @@ pub async fn run(
     operator: &Operator,
     key: &SigningKey,
     options: &Options,
-    mut tell: impl FnMut(&Line),
-) -> Result<Made, Error> {
+    mut tell: impl FnMut(&ProgressLine),
+) -> Result<GeneratedKey, Error> {
     let begun = Instant::now();
     let participants = participants(proposal, &options.without)?;
     let begin = |attempt| {
@@ -211,7 +210,7 @@ pub async fn run(
     let enough = proposal.quorum().f() + 1;
     // The attempt that this run wants at least.
     let mut wanted = (!options.again).then_some(1);
-    let (mut last, mut found) = (None::<Line>, None::<Found>);
+    let (mut last, mut found) = (None::<ProgressLine>, None::<Found>);
     // Each node that says it has finished is asked for its transcript until that has come, right or wrong.
     let (mut reading, mut asked) = (JoinSet::new(), BTreeSet::new());
     let (mut faults, mut unread) = (Vec::new(), BTreeMap::new());
@@ -270,8 +269,9 @@ pub async fn run(
             }
         }
         if begun.elapsed() > options.timeout {
-            let waiting =
-                line.or(last).map_or_else(|| "the nodes do not say the same yet".into(), |line| line.text);
+            let waiting = line
+                .or(last)
+                .map_or_else(|| "the servers do not report the same state yet".into(), |line| line.text);
             return Err(Error::Waiting { waiting });
         }
         // Nothing tells when a node has come further.
@@ -373,7 +373,7 @@ fn describe(
     answers: &[Answer],
     agreed: Option<&CeremonyProgress>,
     mut problems: Vec<String>,
-) -> Option<Line> {
+) -> Option<ProgressLine> {
     for (node, answer) in nodes.iter().zip(answers) {
         let name = &node.name;
         match answer {
@@ -382,7 +382,7 @@ fn describe(
             }
             Err(status) => problems.push(format!("{name} does not answer: {}", explain(status))),
             Ok(progress) if progress.trust.is_empty() && !about(proposal, progress) => {
-                problems.push(format!("{name} has another proposal"));
+                problems.push(format!("{name} has a different proposal"));
             }
             Ok(progress) if !progress.lost.is_empty() => {
                 let lost: String = progress.lost.chars().take(WORDS).collect();
@@ -392,16 +392,16 @@ fn describe(
         }
     }
     let Some(progress) = agreed else {
-        return (!problems.is_empty()).then(|| Line { done: 0, text: problems.join("; ") });
+        return (!problems.is_empty()).then(|| ProgressLine { done: 0, text: problems.join("; ") });
     };
     let (done, doing) = match progress.step() {
-        CeremonyStep::Unspecified | CeremonyStep::NotBegun => (0, "not begun"),
-        CeremonyStep::Joining => (0, "one-time keys are published"),
-        CeremonyStep::Dealing => (1, "secrets are drawn and dealt"),
-        CeremonyStep::Reporting => (2, "what was dealt is checked"),
-        CeremonyStep::Signing => (3, "the set that counts is signed"),
-        CeremonyStep::Proving => (4, "the shares are shown to work"),
-        CeremonyStep::Done => (5, "the nodes write their shares"),
+        CeremonyStep::Unspecified | CeremonyStep::NotBegun => (0, "not started"),
+        CeremonyStep::Joining => (0, "publishing one-time keys"),
+        CeremonyStep::Dealing => (1, "generating and distributing secret shares"),
+        CeremonyStep::Reporting => (2, "verifying the received shares"),
+        CeremonyStep::Signing => (3, "signing the set of qualified dealers"),
+        CeremonyStep::Proving => (4, "testing the key shares"),
+        CeremonyStep::Done => (5, "writing the key shares to disk"),
     };
     let mut text = match progress.attempt {
         0 => doing.to_owned(),
@@ -414,7 +414,8 @@ fn describe(
     }
     for complaint in &progress.complaints {
         let state = if complaint.opened { "answered" } else { "open" };
-        problems.push(format!("{} complains of {} ({state})", complaint.by, complaint.dealer));
+        problems
+            .push(format!("{} has filed a complaint against {} ({state})", complaint.by, complaint.dealer));
     }
     for misdeed in &progress.misdeeds {
         problems.push(format!("{} {}", misdeed.member, misdeed.what));
@@ -423,11 +424,11 @@ fn describe(
         text.push_str("; ");
         text.push_str(&problem);
     }
-    Some(Line { done, text })
+    Some(ProgressLine { done, text })
 }
 
 /// What was made, once the others have had a little time to finish as well.
-async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: Duration) -> Made {
+async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: Duration) -> GeneratedKey {
     let Found { ceremony, trust, .. } = found;
     let since = Instant::now();
     let members = loop {
@@ -451,13 +452,13 @@ async fn conclude(proposal: &Proposal, nodes: &[Node], found: &Found, patience: 
     let progress = ceremony.progress();
     let name =
         |index: u16| proposal.member(index).map_or_else(String::new, |(member, _)| member.name.clone());
-    let misdeeds = progress.misdeeds.iter().map(|misdeed| Misdeed {
+    let misdeeds = progress.misdeeds.iter().map(|misdeed| ProtocolViolation {
         attempt: misdeed.attempt,
         member: name(misdeed.member),
         what: misdeed.offence.to_string(),
         proven: misdeed.offence.convicts(),
     });
-    Made {
+    GeneratedKey {
         version: VERSION,
         cluster: trust.cluster().to_string(),
         proposal: proposal.digest().to_string(),
@@ -485,7 +486,7 @@ async fn transcript(proposal: Digest, node: Node, patience: Duration) -> Result<
     };
     let bytes = match tokio::time::timeout(patience.saturating_mul(10), read).await {
         Ok(read) => read.map_err(|status| silent(explain(&status)))?,
-        Err(_) => return Err(silent("its transcript does not come to an end".into())),
+        Err(_) => return Err(silent("timed out while downloading its transcript".into())),
     };
     check(&bytes, Some(proposal), &node.name)
 }

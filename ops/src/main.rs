@@ -1,52 +1,66 @@
-//! `fairpostctl`: the operators' command.
+//! `fairpostctl`: the command-line tool for operators.
 
-mod shared;
-mod verbs;
+mod cli;
+mod commands;
 
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command, Parser};
+use cli::{ERROR, ExitError, USAGE, tell};
 use fairpost::arguments::refuse_dash;
-use shared::{ERROR, Failure, USAGE, tell};
 
-/// All verbs, in the order of the help.
+/// All subcommands.
 const VERBS: &[Entry] = &[
-    verb::<verbs::init::Init>("init"),
-    verb::<verbs::node::Node>("node"),
-    verb::<verbs::operator::Operator>("operator"),
-    verb::<verbs::proposal::Proposal>("proposal"),
-    verb::<verbs::key::Key>("key"),
-    verb::<verbs::ca::Ca>("ca"),
-    verb::<verbs::status::Status>("status"),
-    verb::<verbs::health::Health>("health"),
-    verb::<verbs::alarm::Alarm>("alarm"),
-    verb::<verbs::change::Change>("change"),
-    verb::<verbs::member::Member>("member"),
-    verb::<verbs::doctor::Doctor>("doctor"),
-    verb::<verbs::upgrade::Upgrade>("upgrade"),
-    verb::<verbs::share::Share>("share"),
-    verb::<verbs::cert::Cert>("cert"),
-    verb::<verbs::debug::Debug>("debug"),
-    verb::<verbs::blame::Blame>("blame"),
-    verb::<verbs::refusals::Refusals>("refusals"),
-    verb::<verbs::bench::Bench>("bench"),
-    verb::<verbs::config::Config>("config"),
-    verb::<verbs::exchange::Exchange>("exchange"),
-    verb::<verbs::evidence::Evidence>("evidence"),
-    verb::<verbs::audit::Audit>("audit"),
-    verb::<verbs::authority::Authority>("authority"),
-    verb::<verbs::backup::Backup>("backup"),
-    verb::<verbs::completions::Completions>("completions"),
-    verb::<verbs::man::Man>("man"),
+    verb::<commands::init::Init>("init"),
+    verb::<commands::node::Node>("node"),
+    verb::<commands::operator::Operator>("operator"),
+    verb::<commands::proposal::Proposal>("proposal"),
+    verb::<commands::key::Key>("key"),
+    verb::<commands::ca::Ca>("ca"),
+    verb::<commands::status::Status>("status"),
+    verb::<commands::health::Health>("health"),
+    verb::<commands::alarm::Alarm>("alarm"),
+    verb::<commands::change::Change>("change"),
+    verb::<commands::member::Member>("member"),
+    verb::<commands::doctor::Doctor>("doctor"),
+    verb::<commands::upgrade::Upgrade>("upgrade"),
+    verb::<commands::share::Share>("share"),
+    verb::<commands::cert::Cert>("cert"),
+    verb::<commands::debug::Debug>("debug"),
+    verb::<commands::blame::Blame>("blame"),
+    verb::<commands::refusals::Refusals>("refusals"),
+    verb::<commands::bench::Bench>("bench"),
+    verb::<commands::config::Config>("config"),
+    verb::<commands::exchange::Exchange>("exchange"),
+    verb::<commands::evidence::Evidence>("evidence"),
+    verb::<commands::audit::Audit>("audit"),
+    verb::<commands::authority::Authority>("authority"),
+    verb::<commands::backup::Backup>("backup"),
+    verb::<commands::completions::Completions>("completions"),
+    verb::<commands::man::Man>("man"),
 ];
 
-/// The exit codes of verbs that say how the cluster is.
-const EXITS: &str =
-    "Exit codes: 0 fine, 1 error, 2 degraded, 3 no quorum, 64 wrong usage, 75 nobody answered.";
+/// The headings of `--help`, and the subcommands under each. A heading needs several words: scripts that parse the
+/// help take a single word for the end of `Commands:`.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Bootstrap a cluster", &["init", "node", "operator", "proposal", "key", "ca"]),
+    (
+        "Monitor and troubleshoot",
+        &["status", "health", "alarm", "doctor", "config", "debug", "refusals", "bench"],
+    ),
+    ("Reconfigure and upgrade", &["member", "change", "upgrade"]),
+    ("Manage key shares and certificates", &["share", "cert", "authority"]),
+    ("Audit and back up", &["exchange", "evidence", "audit", "blame", "backup"]),
+    ("Shell integration and help", &["completions", "man", "help"]),
+];
 
-/// What a verb does with its arguments. These and its help are what `Parser` derives.
-trait Verb: Parser {
-    /// Gives what the command exits with.
+/// The exit codes of subcommands that report the cluster's health.
+const HEALTH_EXIT_CODES: &str =
+    "Exit codes: 0 healthy, 1 error, 2 degraded, 3 no quorum, 64 wrong usage, 75 no server answered.";
+
+/// A subcommand. `Parser` derives its arguments and its help.
+trait RunCommand: Parser {
+    /// Returns the exit code.
     fn run(self) -> anyhow::Result<ExitCode>;
 }
 
@@ -56,7 +70,7 @@ struct Entry {
     run: fn(&ArgMatches) -> anyhow::Result<ExitCode>,
 }
 
-const fn verb<V: Verb>(name: &'static str) -> Entry {
+const fn verb<V: RunCommand>(name: &'static str) -> Entry {
     Entry { name, command: V::command, run: |arguments| V::from_arg_matches(arguments)?.run() }
 }
 
@@ -78,19 +92,39 @@ fn main() -> ExitCode {
     (verb.run)(arguments).unwrap_or_else(|error| {
         // Without the chain of causes: every error's own text has what it needs of them.
         tell(&error);
-        error.downcast_ref::<Failure>().map_or(ERROR, |failure| failure.code).into()
+        error.downcast_ref::<ExitError>().map_or(ERROR, |failure| failure.code).into()
     })
 }
 
-/// The whole command, with the help of all verbs.
+/// The whole command, with all subcommands.
 fn command() -> Command {
-    Command::new("fairpostctl")
+    let command = Command::new("fairpostctl")
         .version(env!("CARGO_PKG_VERSION"))
-        .about("The operators' command of a Fairpost cluster")
-        .after_help(EXITS)
+        .about("Administer a Fairpost cluster")
+        .after_help(HEALTH_EXIT_CODES)
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands(VERBS.iter().map(|verb| (verb.command)().name(verb.name)))
+        .subcommands(VERBS.iter().map(|verb| (verb.command)().name(verb.name)));
+    let template = help_template(&command);
+    command.help_template(template)
+}
+
+/// Clap can't put subcommands under several headings, so the template lists them itself.
+fn help_template(command: &Command) -> String {
+    let styles = command.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut text = format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{header}Commands:{header:#}\n");
+    for (heading, names) in GROUPS {
+        text.push_str(&format!("\n{header}{heading}:{header:#}\n"));
+        for name in *names {
+            // Clap adds `help` only when it parses.
+            let about = command.find_subcommand(name).and_then(Command::get_about);
+            let about = about.map_or_else(|| "Print the help of a subcommand".into(), ToString::to_string);
+            let summary = about.split(". ").next().unwrap_or_default().trim_end_matches('.');
+            text.push_str(&format!("  {literal}{name:<11}{literal:#}  {summary}\n"));
+        }
+    }
+    format!("{text}\n{header}Options:{header:#}\n{{options}}{{after-help}}")
 }
 
 #[cfg(test)]
@@ -109,6 +143,31 @@ mod tests {
         }
         command().debug_assert();
         check(&command());
+    }
+
+    #[test]
+    fn help_lists_each_subcommand_in_one_group() {
+        let mut command = command();
+        let help = command.render_help().to_string();
+        let (_, groups) = help.split_once("\nCommands:\n").unwrap();
+        let (groups, _) = groups.split_once("\nOptions:\n").unwrap();
+        let rows = groups.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let mut listed: Vec<_> = rows.collect();
+        let mut all: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
+        listed.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(listed, all);
+    }
+
+    #[test]
+    fn force_and_even_so_are_both_accepted() {
+        for subcommand in ["member drain n1", "node retire --config c --epoch 0"] {
+            for (flag, id) in [("--force", "force"), ("--even-so", "even_so")] {
+                let line = format!("fairpostctl {subcommand} {flag}");
+                let matches = command().try_get_matches_from(line.split(' ')).unwrap();
+                assert!(matches.subcommand().unwrap().1.subcommand().unwrap().1.get_flag(id), "{line}");
+            }
+        }
     }
 
     #[test]

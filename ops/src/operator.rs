@@ -1,6 +1,6 @@
-//! An operator's key: kept in a file of mode 0600, and shown to nodes through TLS.
+//! An operator's key: stored in a file of mode 0600, and presented to servers in TLS client authentication.
 //!
-//! Files of identity keys are PKCS #8 in PEM (RFC 8410, RFC 7468), in the version that `openssl pkey` reads as well.
+//! Identity key files are PKCS #8 in PEM (RFC 8410, RFC 7468), in the version that `openssl pkey` also reads.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -22,13 +22,8 @@ pub enum Error {
     #[error(transparent)]
     File(#[from] keys::Error),
     /// The file holds no key.
-    #[error("{path} holds no Ed25519 key in PKCS #8 PEM: {source}")]
-    Key {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: pkcs8::Error,
-    },
+    #[error("{path} contains no Ed25519 key in PKCS #8 PEM: {source}")]
+    Key { path: PathBuf, source: pkcs8::Error },
     /// No TLS credentials can be made of it.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
@@ -38,7 +33,6 @@ pub enum Error {
     /// A member's address is none.
     #[error("the address of member {member}: {source}")]
     Address {
-        /// The member.
         member: String,
         /// What is wrong with its address.
         source: TargetError,

@@ -1,4 +1,4 @@
-//! Proposals, as operators make, read and approve them.
+//! Creating, reading and approving proposals for a new cluster.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -27,20 +27,13 @@ const MAX_BYTES: u64 = 64 * 1024;
 pub enum Error {
     /// A file can't be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
     /// A file is not what it should be.
     #[error("{path}: expected {expected}: {problem}")]
     File {
-        /// The file.
         path: PathBuf,
         /// What it should be.
         expected: &'static str,
-        /// What is wrong with it.
         problem: String,
     },
     /// A node's card is none.
@@ -53,9 +46,8 @@ pub enum Error {
     #[error(transparent)]
     Approval(#[from] approval::Error),
     /// Two files are about different proposals.
-    #[error("{path} is about proposal {found}, and the first one is {expected}")]
+    #[error("{path} contains proposal {found}, but the first file contains {expected}")]
     Other {
-        /// The file.
         path: PathBuf,
         /// The digest of the first.
         expected: Digest,
@@ -146,7 +138,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<ApprovedProposal, Error> {
     merged.ok_or_else(|| Error::File {
         path: PathBuf::new(),
         expected: "at least one proposal",
-        problem: "none was given".into(),
+        problem: "no file was specified".into(),
     })
 }
 
@@ -163,7 +155,7 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     line(
         "quorum",
         format!(
-            "{} of {} decide; {} may be compromised, {} may be down",
+            "quorum {} of {}; {} may be compromised, {} may be down",
             quorum.q(),
             quorum.n(),
             quorum.f(),
@@ -182,7 +174,7 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     line(
         "approvals",
         format!(
-            "{found} of the {needed} that it takes{}",
+            "{found} of {needed} required{}",
             if found as u64 >= needed { ": a key ceremony can begin" } else { "" }
         ),
     );

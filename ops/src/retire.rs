@@ -1,5 +1,5 @@
-//! `node retire`, which scripts for version 0.1.0-2 call. Epochs retire by themselves, so it only does something for an
-//! epoch that can't: one without the quorum for its hand-over, or whose ledger is not archived yet.
+//! `node retire`, which scripts for version 0.1.0-2 call. Epochs retire automatically, so it acts only on one that
+//! can't: an epoch without a quorum to transfer its pending mails, or whose ledger is not archived yet.
 
 use std::path::Path;
 
@@ -7,9 +7,9 @@ use fairpost_node::config::Config;
 use fairpost_node::epochs::known::{self, Files};
 use fairpost_proto::ids::Timestamp;
 
-use crate::backup::{self, Restored};
+use crate::backup::{self, RestoreSummary};
 use crate::evidence::Progress;
-use crate::lineage::{self, Stage};
+use crate::local_epochs::{self, LifecycleStage};
 use crate::settings;
 
 /// Why the epoch does not retire.
@@ -21,22 +21,24 @@ pub enum Error {
     /// What a server knows of other epochs.
     #[error(transparent)]
     Epochs(#[from] known::Error),
-    /// The backup.
     #[error(transparent)]
     Backup(#[from] backup::Error),
     /// It is the newest epoch.
     #[error(
-        "this member does not know of the end of epoch {0}: only an epoch that a change has ended can retire"
+        "this member has no record that epoch {0} ended: only an epoch that a reconfiguration has ended can be retired"
     )]
     NotEnded(u32),
     /// Its mails may still be accepted.
     #[error(
-        "this epoch has not handed over its open mails, which may be accepted until {0}: keep its members running until \
-         `fairpostctl health` says fine. With --force mails that have no verdict may never get one"
+        "this epoch has not yet transferred its pending mails to the next one, and recipients may accept them until \
+         {0}: keep its members running until `fairpostctl health` says fine. With --force, mails that have no \
+         verdict may never get one"
     )]
     TooEarly(Timestamp),
     /// The member's history does not have it yet.
-    #[error("epoch {0} is not archived here yet: start the server, which does that by itself")]
+    #[error(
+        "epoch {0} is not archived on this member yet: start the server, which archives it automatically"
+    )]
     NotArchived(u32),
 }
 
@@ -44,7 +46,6 @@ pub enum Error {
 pub struct Plan<'a> {
     /// The member's configuration.
     pub config: &'a Path,
-    /// The epoch.
     pub epoch: u32,
     /// The directory of a backup.
     pub backup: Option<&'a Path>,
@@ -59,9 +60,15 @@ pub struct Plan<'a> {
 /// # Errors
 ///
 /// Why it can't retire. Nothing is changed then.
-pub fn retire(plan: &Plan<'_>, now: Timestamp, progress: Progress<'_>) -> Result<Option<Restored>, Error> {
+pub fn retire(
+    plan: &Plan<'_>,
+    now: Timestamp,
+    progress: Progress<'_>,
+) -> Result<Option<RestoreSummary>, Error> {
     let (mut old, mut next, mut has_later) = (None, None, false);
-    for server in lineage::all(plan.config).into_iter().filter(|server| server.stage != Stage::Joining) {
+    for server in
+        local_epochs::all(plan.config).into_iter().filter(|server| server.stage != LifecycleStage::Joining)
+    {
         let config = Config::load_from_outside(&server.path).map_err(settings::Error::from)?;
         let (trust, files) = (settings::own_trust(&config)?, Files::new(&config.data));
         let epoch = trust.view().epoch();

@@ -1,43 +1,44 @@
-//! An audit of the whole cluster: all members' copies of every epoch, each verified, and all compared.
+//! Audits the whole cluster: verifies every member's copy of every epoch, and compares the copies.
 //!
 //! # Specification
 //!
-//! The logs of one epoch are read side by side, entry by entry. Each is verified as by `fairpostctl evidence verify`; and at each entry
+//! The logs of one epoch are read in lockstep. Each is verified as by `fairpostctl evidence verify`, and at each entry:
 //!
-//! - nodes must have the same leaves, size and root: where they **part**, that is shown, with who has which, and whose root a
-//!   quorum has signed. A log that begins later than others must go on from a root that one of them has; if none comes that far, it
-//!   stands **apart**, compared with nobody;
-//! - whoever signed two roots for one size, two leaves of one exchange in one round, or (all together) two tokens for one
-//!   exchange, is convicted by a proof of misconduct, which is verified before it is given out.
+//! - All logs must have the same leaves, size and root. Where they **diverge**, the report shows which server has which
+//!   version, and which root a quorum signed. A log that starts later than the others must continue from a root that
+//!   one of them has; if none is long enough, it is reported as **apart** and not compared.
+//! - Signing two roots for one size, two leaves for one exchange in one round, or (as a cluster) two tokens for one
+//!   exchange yields a proof of misconduct, which is verified before it is reported.
 //!
-//! Verdict records are verified one by one. Two tokens for one exchange are looked for across all epochs and files.
+//! Verdict records are verified one by one. The search for conflicting tokens covers all epochs and files.
 //!
-//! What nodes blame each other for is their word, and shown as such; only a proof convicts.
+//! Accusations between servers are reported as unverified claims; only a proof convicts.
 //!
 //! | exit | when |
 //! |---|---|
-//! | 0 | all logs hold and agree, up to the shortest |
+//! | 0 | all logs are valid and agree, up to the shortest |
 //! | 1 | a file can't be read |
-//! | 2 | so do those that could be had and compared, and some could not; or an epoch is missing or ends early; or all are of an earlier audit |
-//! | 4 | a log does not hold, nodes contradict each other, or somebody is convicted |
-//! | 75 | nobody answered |
+//! | 2 | some logs could not be fetched or compared, an epoch is missing or ends early, or none was freshly fetched |
+//! | 4 | a log is invalid, servers contradict each other, or misconduct is proven |
+//! | 75 | no server answered |
 //!
 //! # Relies on
 //!
-//! The disk: fetched logs lie there while they are read. In memory there are about 50 bytes for each leaf of each log of one epoch, and 40
-//! for each exchange with a token.
+//! Disk space for the fetched logs. Memory use is about 50 bytes per leaf of each log of one epoch, and 40 per exchange
+//! with a token.
 //!
 //! # Guarantees
 //!
-//! Whom some logs convict, they convict beside any others: what a liar writes into its own log hides nothing (`votes.rs`; test `no_log_hides_whom_others_convict`).
-//! A log takes time in proportion to its size, whatever is in it (test `many_leaves_for_one_exchange_hold_no_audit_up`).
+//! Adding logs never removes a conviction: a Byzantine server can't hide anything by what it writes into its own log
+//! (`votes.rs`; test `no_log_hides_whom_others_convict`). The time spent on a log is linear in its size, whatever it
+//! contains (test `many_leaves_for_one_exchange_hold_no_audit_up`).
 
 mod compare;
-mod decided;
+mod conflicting_tokens;
 mod fetch;
-mod log;
+mod log_reader;
+mod render;
 mod report;
-mod show;
 mod votes;
 
 use std::collections::BTreeMap;
@@ -51,23 +52,22 @@ use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
-pub use compare::{Convicted, Group, Parting};
-pub use fetch::{Fetched, Folder, fetch};
-pub use report::{AuditedEpoch, AuditedLog, AuditedRecords, Missing, Report, State};
-pub use show::table;
+pub use compare::{LogDivergence, MatchingLogs, ProvenMisconduct};
+pub use fetch::{FetchedLogs, LogDirectory, fetch};
+pub use render::table;
+pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedRecords, MissingLog, Report};
 
 use crate::backup::records;
-use crate::evidence::Gap;
-use compare::{Compared, Comparison};
-use decided::Decided;
-use log::Log;
+use crate::evidence::IncompleteEpoch;
+use compare::{Comparison, LogComparison};
+use conflicting_tokens::Decided;
+use log_reader::LogReader;
 
 /// A log to audit, or a file of verdict records.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct AuditInput {
     /// How it is called in the report: the node, or the file.
     pub name: String,
-    /// The file.
     pub path: PathBuf,
     /// Whose log it has to be, if that is known.
     pub node: Option<String>,
@@ -77,9 +77,7 @@ pub struct Source {
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {source}")]
 pub struct Error {
-    /// The file.
     pub path: PathBuf,
-    /// What the system says.
     pub source: io::Error,
 }
 
@@ -88,8 +86,9 @@ pub struct Error {
 /// # Errors
 ///
 /// If one can't be read. All that is wrong with what was read is in the report.
-pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Result<Report, Error> {
-    let own_epoch = |source: &Source| origin(&source.path).filter(|(cluster, _)| *cluster == trust.cluster());
+pub fn audit(trust: &Trust, sources: &[AuditInput], progress: &dyn Fn(u64)) -> Result<Report, Error> {
+    let own_epoch =
+        |source: &AuditInput| origin(&source.path).filter(|(cluster, _)| *cluster == trust.cluster());
     let epochs: Vec<Option<u32>> = sources.iter().map(|source| Some(own_epoch(source)?.1)).collect();
     let known = trust.view().epoch();
     // A file that is of no epoch of this cluster is reported with the newest one that is audited.
@@ -100,16 +99,19 @@ pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Resul
             epoch if epoch <= known => groups.entry(epoch).or_default().push(source.clone()),
             epoch => {
                 let reason = format!(
-                    "{} was not verified, because the trust file knows views up to epoch {known}: get the newest \
+                    "{} was not verified, because the trust file only covers epochs up to {known}: get the newest \
                      trust file with `fairpostctl change fetch`, or from an operator",
                     source.name
                 );
-                gaps.push(Gap { epoch, reason });
+                gaps.push(IncompleteEpoch { epoch, reason });
             }
         }
     }
-    let groups =
-        groups.into_iter().rev().map(|(epoch, sources)| Fetched { epoch, sources, ..Fetched::default() });
+    let groups = groups.into_iter().rev().map(|(epoch, sources)| FetchedLogs {
+        epoch,
+        sources,
+        ..FetchedLogs::default()
+    });
     audit_epochs(trust, &groups.collect::<Vec<_>>(), gaps, progress)
 }
 
@@ -118,7 +120,7 @@ pub fn audit(trust: &Trust, sources: &[Source], progress: &dyn Fn(u64)) -> Resul
 /// # Errors
 ///
 /// As [`audit`].
-pub fn audit_fetched(trust: &Trust, epochs: &[Fetched], progress: &dyn Fn(u64)) -> Result<Report, Error> {
+pub fn audit_fetched(trust: &Trust, epochs: &[FetchedLogs], progress: &dyn Fn(u64)) -> Result<Report, Error> {
     audit_epochs(trust, epochs, Vec::new(), progress)
 }
 
@@ -132,8 +134,8 @@ fn origin(path: &Path) -> Option<(ClusterId, u32)> {
 
 fn audit_epochs(
     trust: &Trust,
-    epochs: &[Fetched],
-    mut gaps: Vec<Gap>,
+    epochs: &[FetchedLogs],
+    mut gaps: Vec<IncompleteEpoch>,
     progress: &dyn Fn(u64),
 ) -> Result<Report, Error> {
     let (mut decided, mut audited, mut convicted) = (Decided::default(), Vec::new(), Vec::new());
@@ -150,28 +152,28 @@ fn audit_epochs(
     }
     let two_tokens = decided.find_two(trust, epochs.iter().flat_map(|fetched| &fetched.sources));
     let proof = two_tokens.map(|act| Misconduct::new(trust.clone(), act));
-    convicted.extend(proof.and_then(|proof| Convicted::of(trust, &proof, "the logs")));
+    convicted.extend(proof.and_then(|proof| ProvenMisconduct::of(trust, &proof, "the logs")));
     Ok(Report::new(trust, audited, gaps, convicted))
 }
 
 fn compare_logs(
     trust: &Trust,
     epoch: u32,
-    sources: &[&Source],
+    sources: &[&AuditInput],
     decided: &mut Decided,
     progress: &dyn Fn(u64),
-) -> Result<(Vec<AuditedLog>, Compared), Error> {
+) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
     let mut tokens = Tokens::new(trust.cluster(), trust.public_key());
-    let mut logs: Vec<Log<'_>> = Vec::new();
+    let mut logs: Vec<LogReader<'_>> = Vec::new();
     for (place, source) in sources.iter().enumerate() {
-        logs.push(Log::open(source, trust, place)?);
+        logs.push(LogReader::open(source, trust, place)?);
     }
     let mut comparison = Comparison::new(trust, epoch);
-    comparison.begin(logs.iter().filter_map(Log::beginning).collect());
+    comparison.begin(logs.iter().filter_map(LogReader::beginning).collect());
     for log in &mut logs {
         log.advance(&mut tokens)?;
     }
-    while let Some(sequence) = logs.iter().filter_map(Log::sequence).min() {
+    while let Some(sequence) = logs.iter().filter_map(LogReader::sequence).min() {
         let present = logs.iter().filter(|log| log.sequence() == Some(sequence));
         let present: Vec<_> = present.filter_map(|log| Some((log.name(), log.step()?))).collect();
         comparison.step(sequence, &present);
@@ -182,16 +184,20 @@ fn compare_logs(
         }
         if tokens.is_due() {
             check(&mut tokens, &mut logs);
-            progress(logs.iter().map(Log::leaves).max().unwrap_or_default());
+            progress(logs.iter().map(LogReader::leaves).max().unwrap_or_default());
         }
     }
     check(&mut tokens, &mut logs);
     Ok((logs.into_iter().map(|log| log.finish(trust)).collect(), comparison.finish()))
 }
 
-fn verify_records(trust: &Trust, source: &Source, decided: &mut Decided) -> Result<AuditedRecords, Error> {
+fn verify_records(
+    trust: &Trust,
+    source: &AuditInput,
+    decided: &mut Decided,
+) -> Result<AuditedRecords, Error> {
     let verified = records::verify(&source.path, trust, |record| decided.add(&record.leaf));
-    let records::Verified { records, replaces_log, problem } = verified.map_err(|error| {
+    let records::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
         let cause = match error {
             crate::backup::Error::Io { source, .. } => source,
             other => io::Error::other(other),
@@ -201,7 +207,7 @@ fn verify_records(trust: &Trust, source: &Source, decided: &mut Decided) -> Resu
     Ok(AuditedRecords { name: source.name.clone(), records, replaces_log, problem })
 }
 
-fn check(tokens: &mut Tokens, logs: &mut [Log<'_>]) {
+fn check(tokens: &mut Tokens, logs: &mut [LogReader<'_>]) {
     for refused in tokens.verify(&mut OsRng) {
         if let Some(log) = logs.get_mut(refused.log) {
             log.refuse(&refused);

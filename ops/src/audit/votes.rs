@@ -1,7 +1,7 @@
-//! What members voted for, to find two votes of which no honest member gives both.
+//! Indexes the members' votes to detect equivocation.
 //!
-//! Whoever made a log may have put into it whatever it likes. So a vote counts only if its signature holds, and only for the leaves that make the
-//! root of its ballot; and however many votes a log has, those of the others are kept beside them.
+//! A log's author controls its contents. A vote therefore counts only if its signature is valid, and only for the
+//! leaves that hash to its ballot's root. No number of votes in one log displaces those from the other logs.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
@@ -16,7 +16,7 @@ use fairpost_proto::misconduct::{Act, Voted};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Vote;
 
-use super::log::Step;
+use super::log_reader::AuditedEntry;
 
 /// Of how many votes in each log, at least, the roots are kept to be compared: about a kilobyte each.
 const ROOTS: usize = 8192;
@@ -68,7 +68,7 @@ impl<'t> Votes<'t> {
     }
 
     /// Takes the votes of logs that have the same entry, which may stand behind a parting. Gives what convicts somebody.
-    pub(super) fn take(&mut self, group: &[(&str, &Step)], parted: bool) -> Vec<Act> {
+    pub(super) fn take(&mut self, group: &[(&str, &AuditedEntry)], parted: bool) -> Vec<Act> {
         let Some((_, first)) = group.first() else { return Vec::new() };
         // Most logs have the same votes.
         let mut ballots = BTreeMap::new();

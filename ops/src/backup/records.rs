@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::Error;
 pub(crate) use fetch::fetch;
-pub(crate) use verify::{Verified, verify};
+pub(crate) use verify::{VerifiedRecords, verify};
 
 const TAG: &str = "fairpost/verdict-file/v1";
 pub(crate) const EXTENSION: &str = "verdicts";
@@ -24,7 +24,6 @@ pub(crate) const EXTENSION: &str = "verdicts";
 /// What a file is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
-    /// The cluster.
     pub(crate) cluster: ClusterId,
     /// The epoch that decided the verdicts.
     pub(crate) epoch: u32,
@@ -129,7 +128,7 @@ impl Reader {
             if body != end(self.records, &self.digest) {
                 return Err(damaged(
                     &self.path,
-                    "its end does not match the number and digest of its records",
+                    "the file's trailer does not match the count and digest of its records",
                 ));
             }
             return match self.input.read(&mut [0]) {

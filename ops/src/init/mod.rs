@@ -1,26 +1,26 @@
-//! A whole cluster for one machine, up to its key: keys and configurations of all nodes, a development CA, an operator,
-//! and the proposal that the operator approved.
+//! Creates everything that a cluster on one machine needs before its key ceremony: the servers' keys and
+//! configurations, a development CA, an operator key, and an approved proposal.
 //!
 //! # Specification
 //!
-//! | file | what it is |
+//! | file | content |
 //! |---|---|
 //! | `cluster.proposal` | the proposal with the operator's approval; public |
-//! | `ca/ca.crt`, `ca/ca.key` | the one trust anchor: a CA for development |
+//! | `ca/ca.crt`, `ca/ca.key` | the only trust anchor: a development CA |
 //! | `operator/operator.key` | the key of the only operator |
-//! | `n1/fairpostd.toml`, … | each node's configuration |
-//! | `n1/identity.key`, `n1/tls.pem`, `n1/node.card`, … | what [`crate::node`] makes |
+//! | `n1/fairpostd.toml`, … | each server's configuration |
+//! | `n1/identity.key`, `n1/tls.pem`, `n1/node.card`, … | see [`crate::node`] |
 //!
-//! The nodes make the cluster's key themselves, in a key ceremony ([`crate::ceremony`]), which adds `cluster.trust` and
-//! each node's `share.toml`.
+//! The servers generate the cluster's key themselves, in a key ceremony ([`crate::ceremony`]), which adds
+//! `cluster.trust` and each server's `share.toml`.
 //!
 //! # Guarantees
 //!
-//! - What is in the folder already is never touched: anything there, and nothing is made (`Files::in_empty`; test
-//!   `a_second_init_is_refused_and_changes_nothing`).
-//! - If it fails on the way, it takes its own files away again ([`Made`] exists only for a complete cluster; test
+//! - Existing files are never touched: if the directory is not empty, nothing is created (`CreatedFiles::in_empty`;
+//!   test `a_second_init_is_refused_and_changes_nothing`).
+//! - A failure removes the files created so far ([`CreatedCluster`] exists only for a complete cluster; test
 //!   `a_failed_init_leaves_nothing_behind`).
-//! - The proposal has been read back and checked, as a node would.
+//! - The proposal is read back and validated as a server would.
 
 mod files;
 
@@ -42,7 +42,7 @@ use fairpost_proto::quorum::{self, Quorum};
 use fairpost_proto::view::Parameters;
 use rand::rngs::OsRng;
 
-pub(crate) use self::files::Files;
+pub(crate) use self::files::CreatedFiles;
 use crate::node::{self, CONFIG};
 use crate::operator;
 
@@ -59,7 +59,7 @@ pub enum Error {
     #[error(transparent)]
     Quorum(#[from] quorum::Error),
     /// The ports do not fit below 65536.
-    #[error("{nodes} nodes from base port {base} need ports up to {last}, and the last one is 65535")]
+    #[error("{nodes} servers from base port {base} need ports up to {last}, but the highest port is 65535")]
     Ports {
         /// How many nodes.
         nodes: usize,
@@ -69,7 +69,7 @@ pub enum Error {
         last: usize,
     },
     /// Nobody can connect to this address.
-    #[error("{host} is no address to connect to; give one that this machine has, such as 127.0.0.1")]
+    #[error("clients can't connect to {host}; specify an address of this machine, such as 127.0.0.1")]
     Host {
         /// The address.
         host: IpAddr,
@@ -84,10 +84,10 @@ pub enum Error {
     },
     /// There is something in the folder.
     #[error(
-        "{folder} is not empty (it holds {found}); nothing was changed: choose another folder, or remove this one first"
+        "{folder} is not empty (it contains {found}); nothing was changed: choose another directory, or remove this \
+         one first"
     )]
     NotEmpty {
-        /// The folder.
         folder: PathBuf,
         /// One of the things in it.
         found: String,
@@ -97,7 +97,6 @@ pub enum Error {
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// What the system says.
         source: std::io::Error,
     },
     /// The proposal would not be valid.
@@ -108,18 +107,12 @@ pub enum Error {
     Approval(#[from] approval::Error),
     /// A file is no armored block.
     #[error("{path}: {source}")]
-    Armor {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: armor::Error,
-    },
+    Armor { path: PathBuf, source: armor::Error },
     /// A node's address is none.
-    #[error("{address:?} is no address: {source}; expected host:port, as n1.example.org:7400")]
+    #[error("{address:?} is not a valid address: {source}; expected host:port, such as n1.example.org:7400")]
     Address {
         /// What was given.
         address: String,
-        /// What is wrong with it.
         source: TargetError,
     },
     /// Name or address can't stand on a card.
@@ -127,12 +120,7 @@ pub enum Error {
     Card(#[from] node_card::Error),
     /// A file is no node's card.
     #[error("{path}: {source}")]
-    CardFile {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        source: node_card::Error,
-    },
+    CardFile { path: PathBuf, source: node_card::Error },
     /// The development CA can't be made.
     #[error("the development CA: {0}")]
     Ca(#[from] ca::Error),
@@ -159,12 +147,7 @@ pub enum Error {
     Trust(#[from] fairpost::trust::Error),
     /// A configuration can't be written down.
     #[error("the configuration of {name}: {problem}")]
-    Config {
-        /// The node.
-        name: String,
-        /// What is wrong.
-        problem: String,
-    },
+    Config { name: String, problem: String },
 }
 
 /// What cluster to make.
@@ -206,8 +189,7 @@ impl Options {
 
 /// A cluster that was made.
 #[derive(Clone, Debug)]
-pub struct Made {
-    /// Its folder.
+pub struct CreatedCluster {
     pub folder: PathBuf,
     /// The digest of its proposal.
     pub proposal: Digest,
@@ -220,7 +202,6 @@ pub struct Made {
 /// A node that was made.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Its name.
     pub name: String,
     /// Where it serves gRPC.
     pub listen: SocketAddr,
@@ -231,7 +212,7 @@ pub struct Node {
 }
 
 /// Makes all of the cluster but its key.
-pub fn run(options: &Options, now: Timestamp) -> Result<Made, Error> {
+pub fn run(options: &Options, now: Timestamp) -> Result<CreatedCluster, Error> {
     let faults = options.faults.unwrap_or(Quorum::most_faults(options.nodes));
     let quorum = Quorum::new(options.nodes, faults)?;
     let (expected, found) = (options.nodes, options.hosts.len());
@@ -243,7 +224,7 @@ pub fn run(options: &Options, now: Timestamp) -> Result<Made, Error> {
         return Err(Error::Host { host: *host });
     }
     let nodes = plan(options)?;
-    let mut files = files::Files::in_empty(&options.folder)?;
+    let mut files = files::CreatedFiles::in_empty(&options.folder)?;
     let made = make(options, quorum, nodes, now, &mut files)?;
     files.keep();
     Ok(made)
@@ -278,8 +259,8 @@ fn make(
     quorum: Quorum,
     nodes: Vec<Node>,
     now: Timestamp,
-    files: &mut Files,
-) -> Result<Made, Error> {
+    files: &mut CreatedFiles,
+) -> Result<CreatedCluster, Error> {
     let root = &options.folder;
     let ca = files.folder(root.join("ca"))?;
     let anchor = Anchor::parse(ca::init(&ca, &format!("{} development CA", options.name), now)?)?;
@@ -289,7 +270,7 @@ fn make(
     for Node { name, listen, metrics, .. } in &nodes {
         let folder = files.folder(root.join(name))?;
         let (address, names) = (listen.to_string(), [listen.ip().to_string()]);
-        let new = node::New {
+        let new = node::NewServer {
             name,
             address: &address,
             listen: *listen,
@@ -313,14 +294,14 @@ fn make(
     approved.approve(&key)?;
     // Last, so that a folder with a proposal is a complete one.
     let path = files.file(root, PROPOSAL);
-    Files::public(&path, &armor::encode(armor::PROPOSAL, &approved.to_bytes()))?;
+    CreatedFiles::public(&path, &armor::encode(armor::PROPOSAL, &approved.to_bytes()))?;
     let problem = |problem: String| Error::Config { name: options.name.clone(), problem };
     fairpost_node::ceremony::read_proposal(&path).map_err(problem)?.agreed()?;
     for node in &nodes {
         Config::load(&node.config)
             .map_err(|error| Error::Config { name: node.name.clone(), problem: error.to_string() })?;
     }
-    Ok(Made { folder: root.clone(), proposal: approved.proposal().digest(), quorum, nodes })
+    Ok(CreatedCluster { folder: root.clone(), proposal: approved.proposal().digest(), quorum, nodes })
 }
 
 impl Error {

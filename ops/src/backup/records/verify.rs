@@ -15,9 +15,9 @@ use crate::operator::now;
 /// So many records are verified together.
 const BATCH: usize = 256;
 
-/// What came of a file.
+/// The result of verifying a file of verdict records.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedRecords {
     /// How many records are valid, up to the first problem.
     pub(crate) records: u64,
     /// Whether they stand in for the epoch's log.
@@ -30,18 +30,25 @@ pub(crate) fn verify(
     path: &Path,
     trust: &Trust,
     mut each: impl FnMut(&VerdictRecord),
-) -> Result<Verified, Error> {
-    let mut verified = Verified::default();
+) -> Result<VerifiedRecords, Error> {
+    let mut verified = VerifiedRecords::default();
     let outcome = Reader::open(path).and_then(|mut reader| {
         let (header, newest) = (reader.header, trust.view().epoch());
         if header.cluster != trust.cluster() {
             return Err(damaged(
                 path,
-                format!("it is of cluster {}, and you trust {}", header.cluster, trust.cluster()),
+                format!(
+                    "the file belongs to cluster {}, but the trust file is for cluster {}",
+                    header.cluster,
+                    trust.cluster()
+                ),
             ));
         }
         let unknown = || {
-            format!("it is of epoch {}, and the trust file knows views up to epoch {newest}", header.epoch)
+            format!(
+                "the file belongs to epoch {}, but the trust file only covers epochs up to {newest}",
+                header.epoch
+            )
         };
         let view = trust.view_of(header.epoch).ok_or_else(|| damaged(path, unknown()))?;
         verified.replaces_log = header.replaces_log;
@@ -72,7 +79,7 @@ pub(crate) fn verify(
     });
     match outcome {
         Ok(()) => Ok(verified),
-        Err(Error::Records { problem, .. }) => Ok(Verified { problem: Some(problem), ..verified }),
+        Err(Error::Records { problem, .. }) => Ok(VerifiedRecords { problem: Some(problem), ..verified }),
         Err(other) => Err(other),
     }
 }
@@ -86,7 +93,9 @@ fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, S
         tokens.add(0, 0, exchange, record.leaf.verdict, token);
     }
     match tokens.verify(&mut OsRng).first() {
-        Some(refused) => Err(format!("exchange {}: the token is not the cluster's", refused.exchange)),
+        Some(refused) => {
+            Err(format!("exchange {}: the token is not a valid signature of this cluster", refused.exchange))
+        }
         None => Ok(batch),
     }
 }

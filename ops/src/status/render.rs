@@ -1,0 +1,220 @@
+//! Formats the status report as text.
+
+use fairpost_node::telemetry::assess::{
+    Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, Fetching, Node, Report,
+};
+
+use crate::table;
+
+const HEAD: [&str; 12] = [
+    "MEMBER",
+    "ROLE",
+    "VERSION",
+    "TERM",
+    "INDEX",
+    "APPLIED",
+    "LAG",
+    "SHARE",
+    "CLOCK",
+    "CERTIFICATE",
+    "DISK",
+    "READY",
+];
+
+/// The whole report: verdict, quorum, alarms, and a table of the members.
+pub fn table(report: &Report) -> String {
+    let quorum = &report.quorum;
+    let mut text = format!(
+        "cluster  {}, epoch {}\nstate    {}\nquorum   {} of {} needed, {} usable; {}\nleader   {}\n",
+        report.cluster,
+        report.epoch,
+        report.state,
+        quorum.quorum,
+        quorum.members,
+        quorum.usable,
+        quorum.margin_in_words(),
+        report.leader.as_deref().unwrap_or("none known"),
+    );
+    if quorum.faults == 0 {
+        text.push_str("         crash-tolerant only: no compromised node is tolerated\n");
+    }
+    if let Some(oldest) = report.oldest_uncertified_seconds {
+        text.push_str(&format!("oldest   a verdict has waited for signatures for {oldest:.1} s\n"));
+    }
+    if let Some(from) = &report.next_epoch_from {
+        text.push_str(&format!(
+            "next     mails sealed after {from} are handled by the servers of epoch {}; update the trust file: \
+             fairpostctl change fetch\n",
+            report.epoch.saturating_add(1)
+        ));
+    }
+    if let Some(ChangeUnderWay { change, members, last_step, is_stalled }) = &report.change {
+        let state = if *is_stalled { "has stalled" } else { "is in progress" };
+        text.push_str(&format!(
+            "change   {change} {state} at {}; last step at {last_step}\n",
+            members.join(", ")
+        ));
+    }
+    report.earlier_epochs.iter().for_each(|earlier| text.push_str(&hand_over(earlier)));
+    report.history.iter().for_each(|past| text.push_str(&history(past, quorum.members)));
+    for Alarm { text: alarm, acknowledged_until, .. } in &report.alarm_details {
+        let known = acknowledged_until.as_deref().map(|until| format!(" (acknowledged until {until})"));
+        text.push_str(&format!("alarm    {alarm}{}\n", known.unwrap_or_default()));
+    }
+    text.push('\n');
+    text.push_str(&table::text(std::iter::once(HEAD.map(str::to_owned)).chain(report.nodes.iter().map(row))));
+    text
+}
+
+fn hand_over(EarlierEpoch { epoch, until, is_handed_over, shares_left, .. }: &EarlierEpoch) -> String {
+    let state = match (is_handed_over, &shares_left[..]) {
+        (false, _) => format!("has not yet transferred its pending mails, which expire by {until}"),
+        (true, []) => "has transferred its pending mails; all its key shares are erased".into(),
+        (true, left) => {
+            format!(
+                "has transferred its pending mails; erasure of the key share is not confirmed by: {}",
+                left.join(", ")
+            )
+        }
+    };
+    format!("earlier  epoch {epoch} {state}\n")
+}
+
+fn history(EpochHistory { epoch, holders, verdicts, fetching, .. }: &EpochHistory, members: usize) -> String {
+    let mut text = format!(
+        "history  epoch {epoch}: {} of {members} members store it, {verdicts} verdicts",
+        holders.len()
+    );
+    for Fetching { member, verdicts, expected_verdicts, seconds_left } in fetching {
+        text.push_str(&format!("; {member} is fetching it, {verdicts} of {expected_verdicts}"));
+        match seconds_left {
+            Some(seconds @ ..120) => text.push_str(&format!(", {seconds} s left")),
+            Some(seconds) => text.push_str(&format!(", {} min left", seconds.div_ceil(60))),
+            None => {}
+        }
+    }
+    text + "\n"
+}
+
+/// The report in one line.
+pub fn line(report: &Report) -> String {
+    let ready = report.nodes.iter().filter(|node| node.ready).count();
+    let loud = report.alarm_details.iter().find(|alarm| alarm.acknowledged_until.is_none());
+    let first = match loud {
+        Some(alarm) => format!("; {}", alarm.text),
+        None if report.is_acknowledged() => "; all alarms are acknowledged".into(),
+        None => String::new(),
+    };
+    format!(
+        "{}: {ready} of {} ready, {}, leader {}{first}",
+        report.state,
+        report.quorum.members,
+        report.quorum.margin_in_words(),
+        report.leader.as_deref().unwrap_or("none known"),
+    )
+}
+
+fn row(node: &Node) -> [String; 12] {
+    let number = |value: Option<u64>| value.map_or_else(|| "-".into(), |value| value.to_string());
+    let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".into());
+    let ready = match (node.reached, node.ready) {
+        (false, _) => "no answer",
+        (true, true) => "yes",
+        (true, false) => "no",
+    };
+    [
+        node.name.clone(),
+        text(&node.role),
+        text(&node.version),
+        number(node.term),
+        number(node.last_log_index),
+        number(node.applied_index),
+        number(node.lag),
+        node.share.map_or_else(|| "-".into(), |share| share.to_string()),
+        node.clock_offset_seconds.map_or_else(|| "-".into(), |offset| format!("{offset:+.3} s")),
+        // The day is enough for a table.
+        node.certificate_not_after
+            .as_deref()
+            .map_or("-", |expires| expires.get(..10).unwrap_or(expires))
+            .into(),
+        node.disk_free_percent().map_or_else(|| "-".into(), |free| format!("{free} % free")),
+        ready.into(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_node::telemetry::assess::{Members, Share, State};
+
+    use super::*;
+
+    fn report(nodes: Vec<Node>, state: State, usable: usize) -> Report {
+        let (members, faults, quorum, majority) = (4, 1, 3, 3);
+        let margin = usable as i64 - 3;
+        Report {
+            version: 1,
+            cluster: "c0ffee".into(),
+            name: Some("post".into()),
+            epoch: 0,
+            next_epoch_from: None,
+            change: None,
+            history: vec![],
+            earlier_epochs: vec![],
+            state,
+            quorum: Members { members, faults, quorum, majority, usable, running: usable, margin },
+            leader: Some("n2".into()),
+            oldest_uncertified_seconds: None,
+            alarms: vec![],
+            alarm_details: vec![],
+            acknowledged: vec![],
+            nodes,
+        }
+    }
+
+    fn well(number: usize) -> Node {
+        Node {
+            name: format!("n{number}"),
+            reached: true,
+            ready: true,
+            share: Some(Share::Working),
+            certificate_not_after: Some("2036-11-25T09:00:00Z".into()),
+            disk_free_bytes: Some(1 << 30),
+            disk_bytes: Some(4 << 30),
+            ..Node::default()
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_is_fine_is_a_short_line() {
+        let report = report((1..=4).map(well).collect(), State::Fine, 4);
+        assert_eq!(line(&report), "fine: 4 of 4 ready, 1 more may fail, leader n2");
+        assert!(table(&report).contains("2036-11-25   25 % free  yes"), "{}", table(&report));
+    }
+
+    #[test]
+    fn a_node_that_is_down_is_seen_in_the_table() {
+        let mut nodes: Vec<Node> = (1..=3).map(well).collect();
+        nodes.push(Node { name: "n4".into(), error: Some("refused".into()), ..Node::default() });
+        let table = table(&report(nodes, State::Degraded, 3));
+        assert!(table.contains("3 of 4 needed, 3 usable; no more may fail"), "{table}");
+        assert!(table.lines().any(|line| line.starts_with("n4") && line.ends_with("no answer")), "{table}");
+    }
+
+    #[test]
+    fn the_next_epoch_is_told_of() {
+        let mut report = report((1..=4).map(well).collect(), State::Fine, 4);
+        report.next_epoch_from = Some("2026-11-25T09:00:00Z".into());
+        let table = table(&report);
+        assert!(
+            table.contains("after 2026-11-25T09:00:00Z are handled by the servers of epoch 1"),
+            "{table}"
+        );
+    }
+
+    #[test]
+    fn a_cluster_that_stands_no_compromised_node_says_so() {
+        let mut report = report(vec![], State::Fine, 4);
+        report.quorum.faults = 0;
+        assert!(table(&report).contains("crash-tolerant only"));
+    }
+}
