@@ -1,0 +1,42 @@
+{{- $clusters := list }}
+{{- range $name, $cluster := .Values.clusters }}
+  {{- $weight := int64 (dig "weight" 1 $cluster) }}
+  {{- $clusters = append $clusters (dict "name" $name "trust" (printf "%s.trust" $name) "weight" $weight) }}
+{{- end }}
+{{- $own := dict
+  "clusters" $clusters
+  "data" "/var/lib/fairpost-gateway/data"
+  "keys" "/etc/fairpost-gateway/keys/gateway.key"
+  "authority" "/etc/fairpost-gateway/keys"
+  "pickup" (dict "authority" "/etc/fairpost-gateway/pickup-ca")
+  "metrics_listen" (printf "%s:7600" .Values.listenAddress)
+  "metrics_remote" true
+}}
+{{- range $name, $port := include "gateway.ports" . | fromYaml }}
+  {{- $address := printf "%s:%v" $.Values.listenAddress $port }}
+  {{- if eq $name "inbound" }}
+    {{- $_ := merge $own (dict "submission" (dict "inbound_listen" $address)) }}
+  {{- else }}
+    {{- $_ := merge $own (dict $name (dict "listen" $address)) }}
+  {{- end }}
+{{- end }}
+{{- range list "api" "directory" }}
+  {{- if and (hasKey $.Values.config .) (not (get $.Values.listeners .)) }}
+    {{- fail (printf "config.%s requires listeners.%s=true" . .) }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.listeners.inbound (not .Values.config.relay.inbound_address) }}
+  {{- fail "listeners.inbound requires config.relay.inbound_address" }}
+{{- end -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "fairpost.metadata" . | nindent 2 }}
+data:
+  gateway.toml: |
+    {{- include "fairpost.toml" (list .Values.config $own) | nindent 4 }}
+# As bytes, so that a file works in whatever encoding it was saved.
+binaryData:
+  {{- range $name, $cluster := .Values.clusters }}
+  {{ $name }}.trust: {{ b64enc $cluster.trust }}
+  {{- end }}

@@ -1,0 +1,87 @@
+# The mail gateway. Postfix and the ingress with TLS are yours. See docs/kubernetes.md.
+
+image:
+  # Required: the registry to which you pushed the image.
+  repository: ""
+  # Default: the appVersion of this chart.
+  tag: ""
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Required: a Secret with gateway.key, ca.crt and ca.key. It is mounted at /etc/fairpost-gateway/keys, and may have more
+# files: s3.credentials, or those that `config` names, such as {seal: {key: /etc/fairpost-gateway/keys/seal.key}}.
+secretName: ""
+# A Secret with ca.crt and ca.key of the CA that certifies recipients. Default: secretName.
+pickupSecretName: ""
+# A Secret whose key "url" is postgres://…. Default: SQLite on the volume.
+databaseSecretName: ""
+# More than one requires databaseSecretName, and a bucket in config.files.
+replicas: 1
+
+# Required: the clusters by name, as in --set-file clusters.post.trust=cluster.trust. Each may have a `weight`.
+clusters: {}
+# gateway.toml, without what the chart sets: listeners, clusters, and the paths of data, keys and CAs.
+config:
+  domain: ""
+  customers: []
+  relay:
+    # Postfix's re-injection port as IP:PORT, such as the cluster IP of its Service. Names are not resolved.
+    address: ""
+  pickup:
+    url: ""
+# The optional listeners. Submission (LMTP, 10025) and the recipients' pages (10080) always run.
+listeners:
+  inbound: false # LMTP, 10027
+  directory: false # 10081
+  api: false # 10082
+log: {filter: info, format: json}
+
+storage:
+  size: 20Gi
+  className: ""
+  accessMode: ReadWriteOnce
+# /tmp, where large mails are sealed and unpacked.
+tmpSize: 2Gi
+# For logos, texts, cards, a PKCS #11 module, or backups.
+extraVolumes: []
+extraVolumeMounts: []
+
+service:
+  annotations: {}
+  ipFamilyPolicy: PreferDualStack
+
+# Lists of peers (NetworkPolicyPeer). The first two are required; an empty metricsFrom admits nobody.
+networkPolicy:
+  enabled: true
+  # LMTP has no authentication: whoever reaches it sends certified mail as any customer. Name Postfix alone.
+  postfixFrom: []
+  # Your ingress, for the pages, the directory and the API.
+  webFrom: []
+  metricsFrom: []
+  # Egress rules. Empty: no restriction.
+  egress: []
+
+# A ServiceMonitor and a PrometheusRule, for the Prometheus operator.
+monitoring:
+  enabled: false
+  # The labels by which your Prometheus selects both.
+  labels: {}
+  # It must begin with "mail-gateway".
+  job: mail-gateway
+  rules: true
+  excludeAlerts: []
+
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+  limits: {memory: 2Gi}
+
+# "[::]" accepts IPv4 and IPv6. Use "0.0.0.0" where the kernel has no IPv6.
+listenAddress: "[::]"
+user: 65532
+group: 65532
+podAnnotations: {}
+nodeSelector: {}
+affinity: {}
+tolerations: []
+priorityClassName: ""

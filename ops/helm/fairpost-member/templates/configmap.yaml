@@ -1,0 +1,33 @@
+{{- $own := dict
+  "name" .Values.name
+  "listen" (printf "%s:7400" .Values.listenAddress)
+  "metrics_listen" (printf "%s:7500" .Values.listenAddress)
+  "metrics_remote" true
+  "identity" "/etc/fairpost/keys/identity.key"
+  "tls" "/etc/fairpost/keys/tls.pem"
+  "proposal" "cluster.proposal"
+  "data" "/var/lib/fairpost/data"
+  "share" "/var/lib/fairpost/share.toml"
+  "trust" "/var/lib/fairpost/cluster.trust"
+}}
+{{- if eq (empty .Values.proposal) (empty .Values.joins) }}
+{{- fail "give exactly one of --set-file proposal=cluster.proposal and --set-file joins=cluster.trust" }}
+{{- end }}
+{{- if .Values.joins }}
+{{- /* cluster.change is not here: `fairpostctl change apply` brings it, and the member stores it. */}}
+{{- $_ := set $own "joins" (dict "change" "cluster.change" "trust" "before.trust") }}
+{{- end -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "fairpost.metadata" . | nindent 2 }}
+data:
+  fairpostd.toml: |
+    {{- include "fairpost.toml" (list .Values.config $own) | nindent 4 }}
+# As bytes, so that the file works in whatever encoding it was saved.
+binaryData:
+  {{- with .Values.joins }}
+  before.trust: {{ b64enc . }}
+  {{- else }}
+  cluster.proposal: {{ b64enc .Values.proposal }}
+  {{- end }}

@@ -1,0 +1,39 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "fairpost.metadata" . | nindent 2 }}
+spec:
+  # Not a value: a second pod would be a second server with the same identity.
+  replicas: 1
+  {{- include "fairpost.statefulSet" . | nindent 2 }}
+      containers:
+        - name: fairpostd
+          command: [fairpostd, run]
+          {{- include "fairpost.container" . | nindent 10 }}
+            - {name: FAIRPOSTD_CONFIG, value: /etc/fairpost/config/fairpostd.toml}
+            - {name: FAIRPOSTD_LOG, value: {{ quote .Values.log.filter }}}
+            - {name: FAIRPOSTD_LOG_FORMAT, value: {{ quote .Values.log.format }}}
+          ports:
+            - {name: grpc, containerPort: 7400}
+            - {name: metrics, containerPort: 7500}
+          # /livez answers from the start of the process, so a long recovery needs no startup probe.
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          volumeMounts:
+            - {name: config, mountPath: /etc/fairpost/config, readOnly: true}
+            - {name: keys, mountPath: /etc/fairpost/keys, readOnly: true}
+            - {name: data, mountPath: /var/lib/fairpost}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: config
+          configMap: {name: {{ include "fairpost.name" . }}}
+        - name: keys
+          secret: {secretName: {{ quote .Values.secretName }}, defaultMode: 0440}
+        - name: tmp
+          emptyDir: {medium: Memory, sizeLimit: 64Mi}

@@ -1,0 +1,74 @@
+# One member. Four members in one Kubernetes are one point of compromise. See docs/kubernetes.md.
+
+image:
+  # Required: the registry to which you pushed the image.
+  repository: ""
+  # Default: the appVersion of this chart.
+  tag: ""
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Required: the name that `fairpostctl node init` got.
+name: ""
+# Required: a Secret with identity.key and tls.pem. It is mounted at /etc/fairpost/keys.
+secretName: ""
+# Exactly one of these, with --set-file. A founding member has the approved proposal; a member that joins later has the
+# cluster's trust file. Keep it in every upgrade.
+proposal: ""
+joins: ""
+# Further keys of fairpostd.toml, such as {raft: {heartbeat_millis: 300}}.
+config: {}
+log: {filter: info, format: json}
+
+# Never restore this volume from a snapshot or a backup: the member would forget what it has signed.
+storage:
+  size: 20Gi
+  className: ""
+  accessMode: ReadWriteOnce
+
+# What the address on the member's card leads to. TLS ends in the pod.
+service:
+  type: LoadBalancer
+  port: 7400
+  # Only for the type NodePort.
+  nodePort: null
+  annotations: {}
+  ipFamilyPolicy: PreferDualStack
+  # Local keeps clients' addresses, by which the member limits connections and requests.
+  externalTrafficPolicy: Local
+
+networkPolicy:
+  enabled: true
+  # Peers (NetworkPolicyPeer) that may reach gRPC. Empty: everybody, as the clients of a public cluster need.
+  grpcFrom: []
+  # Peers that may read metrics and the status page, which have no authentication. Empty: nobody.
+  metricsFrom: []
+  # Egress rules, for DNS and the other members. Empty: no restriction.
+  egress: []
+
+# A ServiceMonitor and a PrometheusRule, for the Prometheus operator.
+monitoring:
+  enabled: false
+  # The labels by which your Prometheus selects both.
+  labels: {}
+  # The same for all members of one cluster. It must begin with "fairpost".
+  job: fairpost
+  rules: true
+  # This alert counts members, so it would always fire in a Prometheus that scrapes only one.
+  excludeAlerts: [FairpostQuorumMarginZero]
+
+# No CPU limit: a throttled leader misses its heartbeats.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 2Gi}
+
+# "[::]" accepts IPv4 and IPv6. Use "0.0.0.0" where the kernel has no IPv6.
+listenAddress: "[::]"
+user: 65532
+group: 65532
+podAnnotations: {}
+nodeSelector: {}
+affinity: {}
+tolerations: []
+priorityClassName: ""
