@@ -1,0 +1,68 @@
+"""Commands, HTTP and waiting."""
+
+import http.client
+import os
+import subprocess
+import time
+import urllib.parse
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def say(text):
+    print(f"containers: {text}\n", end="")
+
+
+def run(*command, codes=(0,), stdin=""):
+    """The output is text from which `os.fsencode` restores the exact bytes."""
+    done = subprocess.run([str(word) for word in command], input=stdin.encode(), capture_output=True, check=False)
+    done.stdout, done.stderr = os.fsdecode(done.stdout), os.fsdecode(done.stderr)
+    assert done.returncode in codes, f"{command} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
+    return done
+
+
+def spawn(command, log):
+    with log.open("a") as file:
+        return subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+
+
+def stop(*processes):
+    """Sends SIGTERM, as a container engine does, and expects a clean exit."""
+    for process in processes:
+        process.terminate()
+    for process in processes:
+        assert process.wait(60) == 0, f"{process.args} exited with {process.returncode}"
+
+
+def eventually(what, attempt):
+    """The first true result of `attempt`. A connection that fails counts as not yet."""
+    deadline = time.monotonic() + 120
+    while True:
+        try:
+            if result := attempt():
+                return result
+        except (OSError, http.client.HTTPException) as error:
+            result = error
+        assert time.monotonic() < deadline, f"waited in vain for {what}: {result}"
+        time.sleep(0.2)
+
+
+class Response(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+
+
+def request(url, body=None, headers=None):
+    """GET, or POST with a body. Uses no proxy and follows no redirect."""
+    parts = urllib.parse.urlsplit(url)
+    connection = http.client.HTTPConnection(parts.netloc, timeout=60)
+    try:
+        path = url.removeprefix(f"http://{parts.netloc}")
+        connection.request("GET" if body is None else "POST", path, body, headers or {})
+        response = connection.getresponse()
+        return Response(response.status, response.headers, response.read())
+    finally:
+        connection.close()
