@@ -40,6 +40,7 @@ OPTIONAL = {
     "storage": {"className": "ssd", "accessMode": "ReadWriteOncePod"},
     "service": {"annotations": {"example.org/a": "b"}, "ipFamilyPolicy": "RequireDualStack"},
     "networkPolicy": {"egress": [{"ports": [{"port": 53, "protocol": "UDP"}]}]},
+    "log": {"filter": "debug", "format": "text"},
     "user": 1000680000,
     "group": 1000680000,
     "podAnnotations": {"example.org/a": "b"},

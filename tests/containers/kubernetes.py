@@ -141,11 +141,14 @@ def check(runtime, directory):
     pods = found(cluster)
 
     # A restart with a renewed certificate, after which fsGroup has made the share accessible to the group.
-    desk.run("fairpostctl cert renew --config n2/fairpostd.toml")
+    desk.write("n2/cluster.trust", cluster.files("cluster.trust")["cluster.trust"])
+    desk.run("fairpostctl cert renew --config n2/fairpostd.toml", codes=[75])
     (pods["n2"].directory / "keys/tls.pem").write_bytes(cluster.files("n2/tls.pem")["tls.pem"])
     stop(pods["n2"].process)
     pods["n2"].start()
     pods["n2"].wait_for("readinessProbe")
+    shown = desk.run("fairpostctl cert show --cluster cluster.trust n2")
+    assert shown.strip() in (desk.directory / "n2/tls.pem").read_text()
     check_report(pods["n2"], f"fairpostctl doctor {CONFIG}", about_the_test=["disk"])
     pods["n2"].execute("fairpostctl key verify /var/lib/fairpost/data/ceremony/transcript")
     assert "BEGIN" in pods["n2"].execute(f"fairpostctl share copy {CONFIG} --for-operators")

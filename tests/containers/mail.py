@@ -26,8 +26,8 @@ class Desk:
     def give(self, path):
         os.chown(path, *map(int, self.runtime.config["User"].split(":")))
 
-    def run(self, line, to=None):
-        output = self.runtime.run(self.container, *line.split()).stdout
+    def run(self, line, to=None, **options):
+        output = self.runtime.run(self.container, *line.split(), **options).stdout
         if to:
             self.write(to, os.fsencode(output))
         return output

@@ -35,7 +35,8 @@ listeners:
   inbound: false # LMTP, 10027
   directory: false # 10081
   api: false # 10082
-log: {filter: info, format: json}
+# An empty filter is the program's default.
+log: {filter: "", format: json}
 
 storage:
   size: 20Gi

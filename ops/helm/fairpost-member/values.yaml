@@ -19,7 +19,8 @@ proposal: ""
 joins: ""
 # Further keys of fairpostd.toml, such as {raft: {heartbeat_millis: 300}}.
 config: {}
-log: {filter: info, format: json}
+# An empty filter is the program's default.
+log: {filter: "", format: json}
 
 # Never restore this volume from a snapshot or a backup: the member would forget what it has signed.
 storage:

@@ -14,7 +14,9 @@ spec:
           command: [fairpost-gateway, run]
           {{- include "fairpost.container" . | nindent 10 }}
             - {name: FAIRPOST_GATEWAY_CONFIG, value: /etc/fairpost-gateway/config/gateway.toml}
-            - {name: FAIRPOST_GATEWAY_LOG, value: {{ quote .Values.log.filter }}}
+            {{- with .Values.log.filter }}
+            - {name: FAIRPOST_GATEWAY_LOG, value: {{ quote . }}}
+            {{- end }}
             - {name: FAIRPOST_GATEWAY_LOG_FORMAT, value: {{ quote .Values.log.format }}}
             - {name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/fairpost-gateway/keys/s3.credentials}
             {{- with .Values.databaseSecretName }}

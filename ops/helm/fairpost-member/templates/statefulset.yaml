@@ -11,7 +11,9 @@ spec:
           command: [fairpostd, run]
           {{- include "fairpost.container" . | nindent 10 }}
             - {name: FAIRPOSTD_CONFIG, value: /etc/fairpost/config/fairpostd.toml}
-            - {name: FAIRPOSTD_LOG, value: {{ quote .Values.log.filter }}}
+            {{- with .Values.log.filter }}
+            - {name: FAIRPOSTD_LOG, value: {{ quote . }}}
+            {{- end }}
             - {name: FAIRPOSTD_LOG_FORMAT, value: {{ quote .Values.log.format }}}
           ports:
             - {name: grpc, containerPort: 7400}
