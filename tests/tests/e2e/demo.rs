@@ -1,4 +1,4 @@
-//! `fairpost demo`, when its reader does not wait for the end.
+//! `fairpost demo`: its main story, and what signals do to it. `tests/package.sh` runs `--all`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 
 use fairpost_tests::{binary, ended};
 
-/// Starts a demo with its files in this folder, and gives what it tells, by line. `hangup` says what becomes of SIGHUP: whoever
-/// runs the tests may have started them with nohup.
+/// Starts a demo and returns its output lines. `hangup` sets the disposition of SIGHUP, since the tests themselves may
+/// run under nohup.
 fn started(folder: &Path, hangup: &str) -> (Child, impl Iterator<Item = String>) {
     let mut demo = Command::new("env")
         .arg(hangup)
@@ -28,13 +28,43 @@ fn signal(demo: &Child, name: &str) {
     assert!(Command::new("kill").args([name, &demo.id().to_string()]).status().unwrap().success());
 }
 
+fn server_pid(line: &str) -> Option<u32> {
+    line.split_once("# pid ")?.1.parse().ok()
+}
+
 #[test]
-fn a_demo_whose_terminal_is_closed_leaves_no_server_running() {
+fn the_main_story_fits_on_two_screens() {
     let folder = tempfile::tempdir().unwrap();
     let (demo, lines) = started(folder.path(), "--default-signal=HUP");
-    // It names the servers' processes once all have been started.
-    let named = lines.filter_map(|line| line.trim().strip_prefix("process ")?.parse().ok());
-    let servers: Vec<u32> = named.take(4).collect();
+    let lines: Vec<String> = lines.collect();
+    let (output, story) = (ended(demo).unwrap(), lines.join("\n"));
+    assert!(output.status.success() && output.stderr.is_empty(), "{story}\n{output:?}");
+    assert!(lines.len() <= 90, "{} lines:\n{story}", lines.len());
+    assert_eq!(lines.iter().find(|line| line.chars().count() > 120), None);
+
+    let mut rest = lines.iter();
+    for step in [
+        "$ fairpostctl key ceremony",
+        "$ fairpost seal",
+        "$ fairpost show",
+        "$ fairpost open",
+        "under the flowerpot",
+        "$ fairpost verify notice.proof",
+        "$ fairpost verify forged.proof",
+        "(exit code 4)",
+        "$ fairpost withdraw",
+        "$ kill -9",
+        "$ fairpost verify reminder.proof",
+    ] {
+        assert!(rest.any(|line| line.contains(step)), "{step} is missing or out of order:\n{story}");
+    }
+}
+
+#[test]
+fn closing_the_terminal_stops_the_servers() {
+    let folder = tempfile::tempdir().unwrap();
+    let (demo, lines) = started(folder.path(), "--default-signal=HUP");
+    let servers: Vec<u32> = lines.filter_map(|line| server_pid(&line)).take(4).collect();
     signal(&demo, "-HUP");
     let output = ended(demo).unwrap();
 
@@ -50,13 +80,13 @@ fn a_demo_whose_terminal_is_closed_leaves_no_server_running() {
 }
 
 #[test]
-fn a_demo_that_nohup_has_started_goes_on_when_its_terminal_is_closed() {
+fn under_nohup_the_demo_survives_a_closed_terminal() {
     let folder = tempfile::tempdir().unwrap();
     let (demo, mut lines) = started(folder.path(), "--ignore-signal=HUP");
-    assert!(lines.any(|line| line.trim().starts_with("process ")));
+    assert!(lines.any(|line| server_pid(&line).is_some()));
     signal(&demo, "-HUP");
-    let goes_on = lines.any(|line| line.contains("2. Anna and Ben"));
+    let continues = lines.any(|line| line.contains("$ fairpost seal"));
     signal(&demo, "-TERM");
     let output = ended(demo).unwrap();
-    assert!(goes_on, "{output:?}");
+    assert!(continues, "{output:?}");
 }

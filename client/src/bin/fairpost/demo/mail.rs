@@ -1,17 +1,17 @@
-//! The mail that is sent: what real mails are made of, and what careless software breaks.
+//! The sample mail. It has the features that careless mail software breaks.
 
 use fairpost_proto::ids::Timestamp;
 use mail_builder::MessageBuilder;
 
-/// A line of the text, to look for where it must not be.
-pub(super) const SECRET: &str = "The keys are under the third flowerpot.";
+/// A line of the text, which must not appear in the sealed mail.
+pub(super) const SECRET: &str = "The keys are under the flowerpot.";
 
-const TEXT: &str = "Dear Ben,\r\n\r\nI hereby give notice of termination of the lease, as of the end of next month.\r\n\
-                    The keys are under the third flowerpot.\r\n\r\nGreetings, Anna\r\n";
-const HTML: &str = "<p>Dear Ben,</p><p>I hereby give <b>notice of termination</b> of the lease, as of the end of next \
-                    month.<br>The keys are under the third flowerpot.</p><p>Greetings, Anna</p>";
+const TEXT: &str =
+    "Dear Ben,\r\n\r\nI am ending the lease. The keys are under the flowerpot.\r\n\r\nAnna\r\n";
+const HTML: &str =
+    "<p>Dear Ben,</p><p>I am <b>ending the lease</b>. The keys are under the flowerpot.</p><p>Anna</p>";
 
-/// A mail with text and HTML, two attachments, a subject and names beyond ASCII, and a header in raw 8-bit Latin-1.
+/// A mail with text and HTML, two attachments, a non-ASCII subject and names, and a header in raw 8-bit Latin-1.
 pub(super) fn write(now: Timestamp, about: &str) -> std::io::Result<Vec<u8>> {
     let picture: Vec<u8> =
         b"\x89PNG\r\n\x1a\n".iter().copied().chain((0..6000_u32).map(|n| ((n * n) >> 4) as u8)).collect();
@@ -31,6 +31,6 @@ pub(super) fn write(now: Timestamp, about: &str) -> std::io::Result<Vec<u8>> {
         )
         .attachment("image/png", "plan.png", picture)
         .write_to_vec()?;
-    // No library writes such a header, and mailers do.
+    // Libraries refuse to write such a header, but real mail clients send them.
     Ok([b"X-Ort: K\xf6ln am Rhein, gr\xfc\xdfend\r\n".as_slice(), &mail].concat())
 }

@@ -1,17 +1,20 @@
-//! `fairpost demo`: the whole story on a cluster of its own, told to somebody who has never heard of it.
+//! `fairpost demo`: a guided tour on a temporary cluster.
 //!
-//! [`story`] is the tale; [`scene`] runs the commands of it, as a user would, and holds what they do against what was
-//! expected; [`nodes`] are the servers' processes; [`mail`] is the mail that is sent.
+//! [`story`] is the main story and [`extras`] what `--all` adds. [`exchange`] has the steps of one mail, [`scene`] runs and
+//! prints commands, [`nodes`] owns the server processes, and [`mail`] is the sample mail.
 //!
 //! # Guarantees
 //!
-//! Every process that the demo starts ends with it: by its end, by an error, by a panic, by Ctrl-C, by SIGTERM, or when its
-//! terminal is closed, which nohup has it ignore ([`nodes::Nodes`]'s `Drop`, which runs in all these cases because signals end the
-//! story and not the process; test `a_demo_whose_terminal_is_closed_leaves_no_server_running`).
+//! - Without `--all`, the output has at most 90 lines of 120 columns (test `the_main_story_fits_on_two_screens`).
+//!   `tests/package.sh` runs `--all`.
+//! - No server outlives the demo, whether it finishes, fails, panics, or gets SIGINT, SIGTERM or SIGHUP: a signal cancels
+//!   the story's future, which drops [`nodes::Nodes`] (test `closing_the_terminal_stops_the_servers`). Under nohup, SIGHUP
+//!   is ignored.
 
+mod exchange;
+mod extras;
 mod mail;
 mod nodes;
-mod replacement;
 mod scene;
 mod story;
 
@@ -21,57 +24,62 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::interrupt;
 
+use self::scene::Scene;
 use crate::exit::Exit;
 use crate::files::{block_on, named};
 
-/// See it all happen: starts four servers on this machine, and sends certified mails through them.
+/// Start a temporary four-server cluster and send certified mails through it, step by step.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  fairpost demo --dir /tmp/fairpost-demo\n\n\
-                        Needs fairpostd and fairpostctl beside this program. Exits with 0 if all went as it should, and \
-                        with 1 if anything did not; then its files stay, and it says where.")]
+#[command(after_help = "Examples:\n  fairpost demo\n  fairpost demo --all --dir /tmp/fairpost-demo\n\n\
+                        Requires fairpostd and fairpostctl in the same directory as this program. Exits with 0 if every \
+                        step had the expected result. Otherwise it exits with 1 and keeps its files.")]
 pub(crate) struct Demo {
-    /// Where all files go, and stay; it must be empty, or not exist [default: a temporary folder, removed at the end].
+    /// Show the complete output, and add refusal, expiry, the replacement of a server and the mail gateway.
+    #[arg(long)]
+    all: bool,
+    /// Keep all files in this new or empty directory [default: a temporary directory, removed at the end].
     #[arg(long, value_name = "DIR", value_parser = named())]
     dir: Option<PathBuf>,
 }
 
 impl Demo {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        let (folder, temporary) = match self.dir {
-            Some(folder) => (empty(&folder)?, None),
+        let (directory, temporary) = match self.dir {
+            Some(directory) => (empty(&directory)?, None),
             None => {
-                let folder = tempfile::Builder::new().prefix("fairpost-demo-").tempdir()?;
-                (folder.path().to_owned(), Some(folder))
+                let directory = tempfile::Builder::new().prefix("fairpost-demo-").tempdir()?;
+                (directory.path().to_owned(), Some(directory))
             }
         };
-        let told = block_on(async {
+        let scene = Scene::new(&directory, self.all);
+        let finished = block_on(async {
             tokio::select! {
-                // What ends the demo may have ended a command of the story as well, which is no fault of it.
+                // A signal may also have killed the running command, which is not a failure of the story.
                 biased;
                 ended = interrupt::wait() => ended.map(|()| false).map_err(anyhow::Error::from),
-                told = Box::pin(story::tell(&folder)) => told.map(|()| true),
+                finished = Box::pin(story::tell(&scene)) => finished.map(|()| true),
             }
         });
-        match (told, temporary) {
+        match (finished, temporary) {
             (Ok(true), _) => Ok(Exit::Yes),
             (Ok(false), _) => bail!("the demo was interrupted; its servers have been stopped"),
             (Err(error), temporary) => {
                 if let Some(temporary) = temporary {
                     let path = temporary.keep();
-                    say!("\nAll files of the demo, the servers' logs among them, are in {}.", path.display());
+                    say!("\nThe demo's files, including the servers' logs, are in {}.", path.display());
                 }
-                Err(error.context("the demo did not go as it should"))
+                Err(error.context("the demo failed"))
             }
         }
     }
 }
 
-/// The folder, made if it is missing.
-fn empty(folder: &Path) -> anyhow::Result<PathBuf> {
-    let named = || folder.display().to_string();
-    std::fs::create_dir_all(folder).with_context(named)?;
-    if fairpost_api::platform::first_entry(folder).with_context(named)?.is_some() {
-        bail!("{} is not empty; choose another folder, or remove this one first", folder.display());
+/// Creates the directory if necessary, and checks that it is empty.
+fn empty(directory: &Path) -> anyhow::Result<PathBuf> {
+    let named = || directory.display().to_string();
+    std::fs::create_dir_all(directory).with_context(named)?;
+    if fairpost_api::platform::first_entry(directory).with_context(named)?.is_some() {
+        bail!("{} is not empty; choose another directory, or remove this one first", directory.display());
     }
-    folder.canonicalize().with_context(named)
+    directory.canonicalize().with_context(named)
 }

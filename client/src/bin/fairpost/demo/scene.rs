@@ -1,94 +1,118 @@
-//! Runs the commands of the story before the reader's eyes, and holds what they do against what was expected.
+//! Prints the narration, runs the commands as a user would, and checks their exit codes.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, ensure};
+use serde_json::Value;
 use tokio::process::Command;
 
-use super::nodes::{beside, without_settings};
+use super::nodes::{clear_settings, sibling_program};
 use crate::show;
 
-/// The folder where it plays.
+/// The trust file, which every command finds through `FAIRPOST_CLUSTER`.
+pub(super) const TRUST_FILE: &str = "cluster/cluster.trust";
+/// The longest line of the short demo.
+const COLUMNS: usize = 120;
+
+/// How many lines of a command's output the short demo shows. Counting lines keeps its length independent of their
+/// wording.
+#[derive(Clone, Copy)]
+pub(super) struct Excerpt {
+    pub(super) first: usize,
+    pub(super) last: usize,
+}
+
+pub(super) const NOTHING: Excerpt = first(0);
+pub(super) const EVERYTHING: Excerpt = first(usize::MAX);
+pub(super) const LAST_LINE: Excerpt = Excerpt { first: 0, last: 1 };
+
+pub(super) const fn first(lines: usize) -> Excerpt {
+    Excerpt { first: lines, last: 0 }
+}
+
+impl Excerpt {
+    fn of(self, output: &str) -> Vec<String> {
+        let lines: Vec<&str> = output.lines().filter(|line| !line.is_empty()).collect();
+        let selected = |index: usize| index < self.first || lines.len() - index <= self.last;
+        let shown = lines.iter().enumerate().filter(|(index, _)| selected(*index));
+        shown.map(|(_, line)| truncated(line, COLUMNS - OUTPUT_INDENT.len())).collect()
+    }
+}
+
+const OUTPUT_INDENT: &str = "    ";
+
+/// One run of the demo.
 pub(super) struct Scene {
-    pub(super) folder: PathBuf,
+    directory: PathBuf,
+    /// `--all`: every chapter, and the complete output of each command.
+    pub(super) all: bool,
+    chapters: Cell<usize>,
 }
 
 impl Scene {
-    /// Says something to the reader.
+    pub(super) fn new(directory: &Path, all: bool) -> Self {
+        Self { directory: directory.to_owned(), all, chapters: Cell::new(0) }
+    }
+
+    /// Prints a paragraph.
     pub(super) fn say(&self, text: &str) -> anyhow::Result<()> {
-        print(&format!("{}\n", wrapped(text)))
+        print(&wrapped(text))
     }
 
-    /// Shows lines as they are.
-    pub(super) fn list(&self, lines: &str) -> anyhow::Result<()> {
-        print(lines)
+    /// Starts the next chapter.
+    pub(super) fn chapter(&self, title: &str, text: &str) -> anyhow::Result<()> {
+        self.chapters.set(self.chapters.get() + 1);
+        print(&format!("\n{:─<COLUMNS$}\n", format!("── {}. {title} ", self.chapters.get())))?;
+        self.say(text)
     }
 
-    /// Begins a part of the story.
-    pub(super) fn part(&self, title: &str) -> anyhow::Result<()> {
-        print(&format!("\n── {title} {}\n\n", "─".repeat(94_usize.saturating_sub(title.chars().count()))))
+    /// Prints a command line without running it.
+    pub(super) fn echo(&self, line: &str) -> anyhow::Result<()> {
+        print(&format!("  $ {line}\n"))
     }
 
-    /// Runs a command line before the reader's eyes: a program beside this one and its arguments, perhaps `> FILE` at the
-    /// end, in the scene's folder. Fails if it does not exit with `code`. Gives its standard output.
-    pub(super) async fn run(&self, code: i32, line: &str) -> anyhow::Result<String> {
-        self.run_any(&[code], line).await
+    /// Prints and runs a command line, which must exit with `code`. The line is a Fairpost program, its arguments, and
+    /// optionally `> FILE`.
+    pub(super) async fn run(&self, code: i32, excerpt: Excerpt, line: &str) -> anyhow::Result<()> {
+        self.run_any(&[code], excerpt, line).await
     }
 
-    /// As [`run`](Scene::run), where it may exit with any of `codes`.
-    pub(super) async fn run_any(&self, codes: &[i32], line: &str) -> anyhow::Result<String> {
-        print(&format!("    $ {line}\n"))?;
+    /// Like [`run`](Scene::run), with a choice of exit codes.
+    pub(super) async fn run_any(&self, codes: &[i32], excerpt: Excerpt, line: &str) -> anyhow::Result<()> {
+        self.echo(line)?;
         let output = self.output(line).await?;
-        let (said, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        for row in said.lines().chain(told.lines()) {
-            print(&if row.is_empty() { "\n".to_owned() } else { format!("      {row}\n") })?;
+        let expected = output.status.code().is_some_and(|code| codes.contains(&code));
+        let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        let mut rows: Vec<String> =
+            if self.all || !expected { text.lines().map(str::to_owned).collect() } else { excerpt.of(&text) };
+        rows.extend(output.status.code().filter(|code| *code != 0).map(|code| format!("(exit code {code})")));
+        for row in rows {
+            print(&format!("{}\n", format!("{OUTPUT_INDENT}{row}").trim_end()))?;
         }
-        let found = output.status.code();
-        if found != Some(0) {
-            print(&format!(
-                "      (exit code {})\n",
-                found.map_or("none".to_owned(), |code| code.to_string())
-            ))?;
+        ensure!(expected, "expected exit code {codes:?} from `{line}`, but got {}", output.status);
+        Ok(())
+    }
+
+    /// Runs a command line silently with `-o json`. Returns `null` unless it exits with one of `codes`.
+    pub(super) async fn json(&self, codes: &[i32], line: &str) -> anyhow::Result<Value> {
+        let output = self.output(&format!("{line} -o json")).await?;
+        if !output.status.code().is_some_and(|code| codes.contains(&code)) {
+            return Ok(Value::Null);
         }
-        print("\n")?;
-        ensure!(
-            found.is_some_and(|code| codes.contains(&code)),
-            "expected exit code {codes:?} from: {line}\nbut found: {}",
-            output.status
-        );
-        Ok(said.into_owned())
-    }
-
-    /// Runs a command line unseen, which must exit with 0. Gives its standard output.
-    pub(super) async fn run_quietly(&self, line: &str) -> anyhow::Result<String> {
-        let output = self.output(line).await?;
-        let told = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.success(),
-            "expected exit code 0 from: {line}\nbut found: {}\n{told}",
-            output.status
-        );
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    }
-
-    /// Runs a command line unseen. Gives its standard output if it exits with any of `codes`.
-    pub(super) async fn try_quietly(&self, codes: &[i32], line: &str) -> anyhow::Result<Option<String>> {
-        let output = self.output(line).await?;
-        let code = output.status.code();
-        Ok(code
-            .is_some_and(|code| codes.contains(&code))
-            .then(|| String::from_utf8_lossy(&output.stdout).into_owned()))
+        serde_json::from_slice(&output.stdout).with_context(|| format!("the output of `{line}`"))
     }
 
     async fn output(&self, line: &str) -> anyhow::Result<Output> {
         let (line, file) = line.split_once(" > ").map_or((line, None), |(line, file)| (line, Some(file)));
         let mut words = line.split_whitespace();
-        let program = beside(words.next().unwrap_or_default())?;
+        let program = sibling_program(words.next().unwrap_or_default())?;
         let mut command = std::process::Command::new(&program);
-        without_settings(command.args(words).current_dir(&self.folder).stdin(Stdio::null()));
+        clear_settings(command.args(words).current_dir(&self.directory).stdin(Stdio::null()));
+        command.env("FAIRPOST_CLUSTER", TRUST_FILE);
         if let Some(file) = file {
             command.stdout(File::create(self.path(file)).with_context(|| file.to_owned())?);
         } else {
@@ -99,44 +123,47 @@ impl Scene {
         ended.with_context(|| program.display().to_string())
     }
 
-    /// A file of the scene.
     pub(super) fn read(&self, name: &str) -> anyhow::Result<Vec<u8>> {
         let path = self.path(name);
         fs::read(&path).with_context(|| path.display().to_string())
     }
 
-    /// Writes a file.
     pub(super) fn write(&self, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
         let path = self.path(name);
         fs::write(&path, bytes).with_context(|| path.display().to_string())
     }
 
-    /// The path of a file.
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 }
 
-/// What the system says when one writes to a terminal that is gone (EIO).
-const GONE: i32 = 5;
+/// The error of a write to a closed terminal.
+const EIO: i32 = 5;
 
-/// Shows something to the reader. Where the terminal is gone that is no error: the signal that ends the demo follows.
+/// A closed terminal is not an error here: the SIGHUP that stops the demo follows.
 fn print(text: &str) -> anyhow::Result<()> {
     match show::print(text) {
-        Err(error) if error.downcast_ref::<io::Error>().and_then(io::Error::raw_os_error) == Some(GONE) => {
+        Err(error) if error.downcast_ref::<io::Error>().and_then(io::Error::raw_os_error) == Some(EIO) => {
             Ok(())
         }
         shown => shown,
     }
 }
 
-/// `text` in lines of at most 98 characters.
+fn truncated(line: &str, columns: usize) -> String {
+    if line.chars().count() <= columns {
+        return line.to_owned();
+    }
+    line.chars().take(columns - 1).chain(['…']).collect()
+}
+
 fn wrapped(text: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for paragraph in text.split('\n') {
         let mut line = String::new();
         for word in paragraph.split_whitespace() {
-            if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > 98 {
+            if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > COLUMNS {
                 lines.push(std::mem::take(&mut line));
             }
             if !line.is_empty() {
@@ -156,8 +183,16 @@ mod tests {
     #[test]
     fn text_is_wrapped_between_words() {
         let text = wrapped(&format!("{}\n\nend", "word ".repeat(40)));
-        assert!(text.lines().all(|line| line.chars().count() <= 98));
+        assert!(text.lines().all(|line| line.chars().count() <= COLUMNS));
         assert_eq!(text.split_whitespace().count(), 41);
         assert!(text.ends_with("word\n\nend\n"));
+    }
+
+    #[test]
+    fn an_excerpt_shows_each_selected_line_once() {
+        let excerpt = Excerpt { first: 2, last: 1 };
+        assert_eq!(excerpt.of("a\n\nb\nc\nd\n\n"), ["a", "b", "d"]);
+        assert_eq!(excerpt.of("a\nb\n"), ["a", "b"]);
+        assert_eq!(excerpt.of(&"ä".repeat(200)), ["ä".repeat(115) + "…"]);
     }
 }

@@ -1,0 +1,100 @@
+//! The steps of one certified mail from Anna to Ben, each with a check of its result.
+
+use anyhow::{Context as _, ensure};
+use fairpost_proto::proof::Proof;
+use serde_json::Value;
+
+use super::mail;
+use super::scene::{Excerpt, LAST_LINE, Scene, first};
+
+/// One mail. Its files are `NAME.eml`, `NAME.sealed`, `NAME.opened` and `NAME.proof`.
+pub(super) struct Exchange<'s> {
+    pub(super) scene: &'s Scene,
+    pub(super) name: &'s str,
+}
+
+impl<'s> Exchange<'s> {
+    /// Anna writes a mail and seals it. `options` are further arguments of `fairpost seal`.
+    pub(super) async fn seal(
+        scene: &'s Scene,
+        name: &'s str,
+        options: &str,
+        excerpt: Excerpt,
+    ) -> anyhow::Result<Self> {
+        scene.write(&format!("{name}.eml"), &mail::write(fairpost::now(), name)?)?;
+        let command = format!("fairpost seal --identity anna.id --to ben.card {options}");
+        scene.run(0, excerpt, &format!("{} {name}.eml > {name}.sealed", command.trim_end())).await?;
+        let sealed = scene.read(&format!("{name}.sealed"))?;
+        ensure!(
+            !String::from_utf8_lossy(&sealed).contains(mail::SECRET),
+            "{name}.sealed contains the plain text of {name}.eml"
+        );
+        Ok(Self { scene, name })
+    }
+
+    /// Ben inspects the sealed mail without accepting it.
+    pub(super) async fn inspect(&self) -> anyhow::Result<()> {
+        let Self { scene, name } = self;
+        let line = format!("fairpost show --identity ben.id {name}.sealed");
+        scene.run(0, Excerpt { first: 1, last: 1 }, &line).await?;
+        let shown = scene.json(&[0], &line).await?;
+        expect(&shown, "/from", "anna@example.org")?;
+        expect(&shown, "/sender_vouched_for", true)?;
+        expect(&shown, "/opens_for_you", true)
+    }
+
+    /// Ben runs `fairpost open`, which must exit with `code`. Returns what it wrote.
+    async fn open(&self, code: i32) -> anyhow::Result<Vec<u8>> {
+        let Self { scene, name } = self;
+        let line = format!("fairpost open --identity ben.id {name}.sealed > {name}.opened");
+        scene.run(code, LAST_LINE, &line).await?;
+        scene.read(&format!("{name}.opened"))
+    }
+
+    /// Ben accepts the mail. Returns it, decrypted.
+    pub(super) async fn accept(&self) -> anyhow::Result<Vec<u8>> {
+        let Self { scene, name } = self;
+        let opened = self.open(0).await?;
+        ensure!(opened == scene.read(&format!("{name}.eml"))?, "{name}.opened differs from {name}.eml");
+        Ok(opened)
+    }
+
+    /// Ben tries to accept the mail, and gets nothing.
+    pub(super) async fn fail_to_accept(&self) -> anyhow::Result<()> {
+        let opened = self.open(1).await?;
+        ensure!(opened.is_empty(), "expected no part of the mail, but got {} bytes", opened.len());
+        Ok(())
+    }
+
+    /// Anna requests her proof; the command must exit with `code`.
+    pub(super) async fn request_proof(&self, code: i32, excerpt: Excerpt) -> anyhow::Result<()> {
+        let Self { scene, name } = self;
+        let line = format!("fairpost proof --identity anna.id {name}.sealed > {name}.proof");
+        scene.run(code, excerpt, &line).await
+    }
+
+    /// Verifies Anna's proof offline, which must show `verdict`.
+    pub(super) async fn verify(&self, verdict: &str, excerpt: Excerpt) -> anyhow::Result<()> {
+        let Self { scene, name } = self;
+        let line = format!("fairpost verify {name}.proof --mail {name}.sealed");
+        scene.run(0, excerpt, &line).await?;
+        expect(&scene.json(&[0], &line).await?, "/finding/verdict", verdict)
+    }
+
+    /// Flips a bit of Ben's signature in the proof, which must then be rejected.
+    pub(super) async fn forge(&self) -> anyhow::Result<()> {
+        let Self { scene, name } = self;
+        let mut proof = Proof::parse(&scene.read(&format!("{name}.proof"))?)?;
+        // A receipt ends with its signature.
+        let last = proof.evidence.as_mut().and_then(|receipt| receipt.last_mut());
+        *last.context("the proof has no receipt")? ^= 1;
+        scene.write("forged.proof", &proof.to_bytes())?;
+        scene.run(4, first(3), &format!("fairpost verify forged.proof --mail {name}.sealed")).await
+    }
+}
+
+fn expect(report: &Value, pointer: &str, expected: impl Into<Value>) -> anyhow::Result<()> {
+    let expected = expected.into();
+    ensure!(report.pointer(pointer) == Some(&expected), "expected {expected} at {pointer} in {report}");
+    Ok(())
+}

@@ -1,0 +1,133 @@
+//! The chapters that `--all` adds to the main story.
+
+use serde_json::Value;
+
+use super::exchange::Exchange;
+use super::nodes::{self, Nodes};
+use super::scene::{EVERYTHING, Scene, TRUST_FILE};
+use super::story::{STATUS, WORKING, poll, start_server};
+
+/// Arguments of `fairpostctl init` that let a mail expire within seconds.
+pub(super) const SHORT_DEADLINES: &str = "--grace-ms 3000 --shortest-lifetime-s 1 --skew-ms 10000";
+
+/// Continues after the server `killed` has crashed. `notice` was delivered; `port` is free for a new server.
+pub(super) async fn tell(
+    notice: &Exchange<'_>,
+    mut nodes: Nodes,
+    killed: &str,
+    port: u16,
+) -> anyhow::Result<()> {
+    let scene = notice.scene;
+    Box::pin(audit(scene)).await?;
+    Box::pin(cmp1(scene)).await?;
+    Box::pin(refuse(scene)).await?;
+    Box::pin(expire(scene)).await?;
+    Box::pin(replace(notice, &mut nodes, killed, port)).await?;
+    drop(nodes);
+    Box::pin(gateway(scene)).await
+}
+
+async fn audit(scene: &Scene) -> anyhow::Result<()> {
+    scene.chapter(
+        "What else can be verified offline",
+        "Each server keeps the transcript of the DKG, which shows who generated the cluster's key.",
+    )?;
+    let line = format!("fairpostctl key verify --cluster {TRUST_FILE} cluster/n1/data/ceremony/transcript");
+    scene.run(0, EVERYTHING, &line).await?;
+    scene.say(
+        "Without the sealed mail, a proof shows that Ben accepted it, but not what it said. That result has its own exit \
+         code.",
+    )?;
+    scene.run(5, EVERYTHING, "fairpost verify notice.proof").await
+}
+
+async fn cmp1(scene: &Scene) -> anyhow::Result<()> {
+    scene.chapter(
+        "The other protocol, CMP1",
+        "So far the mails have used CMP2, the default. With CMP1, the cluster's signature alone decrypts the mail, so after \
+         Ben has accepted it, anybody who has both can read it.",
+    )?;
+    let invoice = Exchange::seal(scene, "invoice", "--protocol cmp1", EVERYTHING).await?;
+    invoice.inspect().await?;
+    invoice.accept().await?;
+    invoice.request_proof(0, EVERYTHING).await?;
+    invoice.verify("released", EVERYTHING).await
+}
+
+async fn refuse(scene: &Scene) -> anyhow::Result<()> {
+    scene.chapter(
+        "Ben refuses a mail",
+        "Anna can prove the refusal, and Ben can no longer accept the mail.",
+    )?;
+    let letter = Exchange::seal(scene, "letter", "", EVERYTHING).await?;
+    scene.run(0, EVERYTHING, "fairpost refuse --identity ben.id letter.sealed").await?;
+    letter.fail_to_accept().await?;
+    letter.request_proof(0, EVERYTHING).await?;
+    letter.verify("refused", EVERYTHING).await
+}
+
+async fn expire(scene: &Scene) -> anyhow::Result<()> {
+    scene.chapter(
+        "Ben ignores a mail, and it expires",
+        "Each mail has a deadline, here two seconds. After that and a grace period for clock skew, Anna gets a proof that \
+         no receipt was recorded in time.",
+    )?;
+    let question = Exchange::seal(scene, "question", "--expires 2s", EVERYTHING).await?;
+    let status = "fairpost status --identity anna.id question.sealed";
+    let expired = |report: &Value| (report.get("verdict")? == "expired").then_some(());
+    poll(scene, &[0], status, "the verdict \"expired\"", expired).await?;
+    scene.run(0, EVERYTHING, status).await?;
+    question.fail_to_accept().await?;
+    question.request_proof(0, EVERYTHING).await?;
+    question.verify("expired", EVERYTHING).await
+}
+
+async fn replace(notice: &Exchange<'_>, nodes: &mut Nodes, killed: &str, port: u16) -> anyhow::Result<()> {
+    let scene = notice.scene;
+    scene.chapter(
+        "The crashed server is replaced",
+        "A new server, n5, generates its keys and starts. An operator proposes, approves and applies the reconfiguration.",
+    )?;
+    let address = format!("127.0.0.1:{port}");
+    let init = format!(
+        "fairpostctl node init --dir cluster/n5 --name n5 --address {address} --listen {address} --joins {TRUST_FILE} \
+         > n5.card"
+    );
+    scene.run(0, EVERYTHING, &init).await?;
+    start_server(scene, nodes, "n5")?;
+    let propose =
+        format!("fairpostctl member replace --dir cluster {killed} --with n5.card > cluster.change");
+    scene.run(0, EVERYTHING, &propose).await?;
+    scene.run(0, EVERYTHING, "fairpostctl change approve --dir cluster cluster.change").await?;
+    scene.run(0, EVERYTHING, "fairpostctl change apply --dir cluster cluster.change").await?;
+
+    scene.say("Once the new epoch begins, in about 40 seconds, n5 fetches and verifies the history.")?;
+    let has_history = |status: &Value| {
+        status.pointer("/history/0/holders")?.as_array()?.iter().any(|name| name == "n5").then_some(())
+    };
+    poll(scene, WORKING, STATUS, "n5 with the history", has_history).await?;
+    scene.run_any(WORKING, EVERYTHING, STATUS).await?;
+
+    scene.say(
+        "Now every server that saw the first mail is killed. Anna still gets her proof, from n5 alone.",
+    )?;
+    for name in nodes.names().into_iter().filter(|name| name != "n5") {
+        scene.echo(&format!("kill -9 {}", nodes.kill(&name)?))?;
+    }
+    notice.request_proof(0, EVERYTHING).await?;
+    notice.verify("released", EVERYTHING).await
+}
+
+/// The gateway's demo starts its own cluster.
+async fn gateway(scene: &Scene) -> anyhow::Result<()> {
+    scene.chapter(
+        "Certified mail from any mail client",
+        "With a provider's mail gateway, nobody types these commands: Anna sends an ordinary mail, Ben clicks a link, and \
+         Anna receives a delivery certificate. `fairpost-gateway demo` lets you try that in a browser.",
+    )?;
+    if nodes::sibling_program("fairpost-gateway").is_err() {
+        return scene
+            .say("Skipped: fairpost-gateway is not in this program's directory. `make build` builds it.");
+    }
+    scene.run(0, EVERYTHING, "fairpost-gateway demo --story").await
+}
