@@ -1,25 +1,29 @@
-# The commands that everybody needs. Each may be run as often as one likes; nothing outside this folder is changed, but
-# for packages that tools/setup may have to install.
+# Nothing outside this directory is changed, except for caches and the packages that tools/setup may install.
+# To link a prebuilt RocksDB instead of compiling it, set ROCKSDB_LIB_DIR: see tools/setup.
 
 CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
+DENY = $(TARGET)/tools/bin/cargo-deny --locked check
 
-.PHONY: help setup build demo gateway test lint docs bench deb
+.PHONY: help setup build demo gateway check test lint deny advisories docs bench deb dist
 
 help:
-	@echo "make demo    a cluster of four, and certified mails through it, explained step by step"
-	@echo "make gateway the mail gateway, to write and read certified mails in a browser"
-	@echo "make test    all tests, as root: some have hosts and disks of their own"
-	@echo "make build   all programs, in $(TARGET)/debug"
-	@echo "make lint    formatting, clippy, licenses, duplicates, and who may name which library"
-	@echo "make bench   throughput, overload and growth, beside etcd: writes docs/performance.md; takes about an hour"
-	@echo "make deb     the Debian package, in target/debian"
-	@echo "make docs    the API documentation, in $(TARGET)/doc"
+	@echo "make demo        start a four-server cluster and send certified mails through it, step by step"
+	@echo "make gateway     start the mail gateway, to send and read certified mails in a browser"
+	@echo "make build       build all programs into $(TARGET)/debug"
+	@echo "make check       run the lints and the quick tests; needs no root"
+	@echo "make test        run all tests; needs root for network namespaces and loop devices"
+	@echo "make lint        check formatting, clippy, dependencies, layers and Python"
+	@echo "make advisories  check the dependencies for known vulnerabilities; needs a network"
+	@echo "make docs        build the API documentation into $(TARGET)/doc"
+	@echo "make bench       run the benchmarks and write docs/performance.md; takes about an hour"
+	@echo "make deb         build the Debian package into target/debian"
+	@echo "make dist        build the package, container image, wheel, SBOM and checksums into $(TARGET)/dist"
 
 setup:
 	@tools/setup
 
-# One profile for demo and tests, so that nothing is compiled twice, and what is shown is what was tested.
+# The demo and the tests share one profile, so nothing is compiled twice.
 build: setup
 	$(CARGO) build --locked --workspace --bins
 
@@ -31,27 +35,42 @@ demo: setup
 gateway: build
 	$(TARGET)/debug/fairpost-gateway demo
 
-test: setup
+check: lint
+	tools/test --quick
+
+test:
 	tools/setup test
 	tools/test
 
-lint: setup
+lint: deny
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
-	tools/check-deps
+	tools/check-layers
 	tools/check-python
+	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
-# Alone on the machine, please. What is measured is what ships: the release profile.
-bench: setup
-	tools/setup bench
-	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example sections
-	tools/bench
+deny:
+	@tools/setup lint
+	$(DENY) --deny warnings licenses bans sources
+
+advisories:
+	@tools/setup lint
+	$(DENY) advisories
 
 docs: setup
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --workspace --no-deps
 
-# What ships: the release profile.
-deb: setup
+# Run this on an otherwise idle machine. It measures the release profile.
+bench:
+	tools/setup bench
+	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example sections
+	tools/bench
+
+deb:
 	tools/setup deb
 	$(CARGO) build --locked --release --workspace --bins
 	tools/deb release
+
+dist:
+	tools/setup dist
+	$(CARGO) build --locked --release --workspace --bins
+	tools/dist release

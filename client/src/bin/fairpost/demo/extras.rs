@@ -35,8 +35,8 @@ async fn audit(scene: &Scene) -> anyhow::Result<()> {
     let line = format!("fairpostctl key verify --cluster {TRUST_FILE} cluster/n1/data/ceremony/transcript");
     scene.run(0, EVERYTHING, &line).await?;
     scene.say(
-        "Without the sealed mail, a proof shows that Ben accepted it, but not what it said. That result has its own exit \
-         code.",
+        "Without the sealed mail, a proof shows that Ben accepted it, but not what it said. That result has its own \
+         exit code.",
     )?;
     scene.run(5, EVERYTHING, "fairpost verify notice.proof").await
 }
@@ -44,8 +44,8 @@ async fn audit(scene: &Scene) -> anyhow::Result<()> {
 async fn cmp1(scene: &Scene) -> anyhow::Result<()> {
     scene.chapter(
         "The other protocol, CMP1",
-        "So far the mails have used CMP2, the default. With CMP1, the cluster's signature alone decrypts the mail, so after \
-         Ben has accepted it, anybody who has both can read it.",
+        "So far the mails have used CMP2, the default. With CMP1, the cluster's signature alone decrypts the mail, so \
+         after Ben has accepted it, anybody who has both can read it.",
     )?;
     let invoice = Exchange::seal(scene, "invoice", "--protocol cmp1", EVERYTHING).await?;
     invoice.inspect().await?;
@@ -69,8 +69,8 @@ async fn refuse(scene: &Scene) -> anyhow::Result<()> {
 async fn expire(scene: &Scene) -> anyhow::Result<()> {
     scene.chapter(
         "Ben ignores a mail, and it expires",
-        "Each mail has a deadline, here two seconds. After that and a grace period for clock skew, Anna gets a proof that \
-         no receipt was recorded in time.",
+        "Each mail has a deadline, here two seconds. After that and a grace period for clock skew, Anna gets a proof \
+         that no receipt was recorded in time.",
     )?;
     let question = Exchange::seal(scene, "question", "--expires 2s", EVERYTHING).await?;
     let status = "fairpost status --identity anna.id question.sealed";
@@ -122,8 +122,8 @@ async fn replace(notice: &Exchange<'_>, nodes: &mut Nodes, killed: &str, port: u
 async fn gateway(scene: &Scene) -> anyhow::Result<()> {
     scene.chapter(
         "Certified mail from any mail client",
-        "With a provider's mail gateway, nobody types these commands: Anna sends an ordinary mail, Ben clicks a link, and \
-         Anna receives a delivery certificate. `fairpost-gateway demo` lets you try that in a browser.",
+        "With a provider's mail gateway, nobody types these commands: Anna sends an ordinary mail, Ben clicks a link, \
+         and Anna receives a delivery certificate. `fairpost-gateway demo` lets you try that in a browser.",
     )?;
     if nodes::sibling_program("fairpost-gateway").is_err() {
         return scene

@@ -1,15 +1,15 @@
 //! `fairpost demo`: a guided tour on a temporary cluster.
 //!
-//! [`story`] is the main story and [`extras`] what `--all` adds. [`exchange`] has the steps of one mail, [`scene`] runs and
-//! prints commands, [`nodes`] owns the server processes, and [`mail`] is the sample mail.
+//! [`story`] is the main story and [`extras`] what `--all` adds. [`exchange`] has the steps of one mail, [`scene`] runs
+//! and prints commands, [`nodes`] owns the server processes, and [`mail`] is the sample mail.
 //!
 //! # Guarantees
 //!
 //! - Without `--all`, the output has at most 90 lines of 120 columns (test `the_main_story_fits_on_two_screens`).
 //!   `tests/package.sh` runs `--all`.
-//! - No server outlives the demo, whether it finishes, fails, panics, or gets SIGINT, SIGTERM or SIGHUP: a signal cancels
-//!   the story's future, which drops [`nodes::Nodes`] (test `closing_the_terminal_stops_the_servers`). Under nohup, SIGHUP
-//!   is ignored.
+//! - No server outlives the demo, whether it finishes, fails, panics, or gets SIGINT, SIGTERM or SIGHUP: a signal
+//!   cancels the story's future, which drops [`nodes::Nodes`] (test `closing_the_terminal_stops_the_servers`). Under
+//!   nohup, SIGHUP is ignored.
 
 mod exchange;
 mod extras;
@@ -31,8 +31,8 @@ use crate::files::{block_on, named};
 /// Start a temporary four-server cluster and send certified mails through it, step by step.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  fairpost demo\n  fairpost demo --all --dir /tmp/fairpost-demo\n\n\
-                        Requires fairpostd and fairpostctl in the same directory as this program. Exits with 0 if every \
-                        step had the expected result. Otherwise it exits with 1 and keeps its files.")]
+                        Requires fairpostd and fairpostctl in the same directory as this program. Exits with 0 if \
+                        every step had the expected result. Otherwise it exits with 1 and keeps its files.")]
 pub(crate) struct Demo {
     /// Show the complete output, and add refusal, expiry, the replacement of a server and the mail gateway.
     #[arg(long)]

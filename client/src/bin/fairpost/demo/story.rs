@@ -20,8 +20,8 @@ pub(super) const STATUS: &str = "fairpostctl status --dir cluster";
 /// Runs the demo. Fails at the first unexpected result.
 pub(super) async fn tell(scene: &Scene) -> anyhow::Result<()> {
     scene.say(
-        "Fairpost is a trusted third party for certified e-mail: Ben can read Anna's mail if and only if Anna can prove \
-         that he accepted it. This demo runs real commands against a cluster on this machine.",
+        "Fairpost is a trusted third party for certified e-mail: Ben can read Anna's mail if and only if Anna can \
+         prove that he accepted it. This demo runs real commands against a cluster on this machine.",
     )?;
     let port = nodes::free_base_port()?;
     let mut nodes = Box::pin(create_cluster(scene, port)).await?;
@@ -35,8 +35,8 @@ pub(super) async fn tell(scene: &Scene) -> anyhow::Result<()> {
     }
     drop(nodes);
     scene.say(
-        "\nEvery step had the expected result, and the servers have been stopped. `fairpost demo --all` shows the complete \
-         output and adds refusal, expiry, the replacement of a server and the mail gateway.",
+        "\nEvery step had the expected result, and the servers have been stopped. `fairpost demo --all` shows the \
+         complete output and adds refusal, expiry, the replacement of a server and the mail gateway.",
     )
 }
 
@@ -67,8 +67,8 @@ pub(super) fn start_server(scene: &Scene, nodes: &mut Nodes, name: &str) -> anyh
 async fn deliver(scene: &Scene) -> anyhow::Result<Exchange<'_>> {
     scene.chapter(
         "Anna seals a mail for Ben",
-        "Decrypting it requires Ben's key and a signature that does not exist yet: the cluster's, on \"Ben has accepted \
-         this mail\". The sealed mail travels as ordinary e-mail, and the servers never see its content.",
+        "Decrypting it requires Ben's key and a signature that does not exist yet: the cluster's, on \"Ben has \
+         accepted this mail\". The sealed mail travels as ordinary e-mail, and the servers never see its content.",
     )?;
     scene.run(0, NOTHING, "fairpost identity new anna@example.org --out anna.id --ca cluster/ca").await?;
     scene.run(0, NOTHING, "fairpost identity new ben@example.net --out ben.id --ca cluster/ca").await?;
@@ -98,7 +98,7 @@ async fn prove(notice: &Exchange<'_>) -> anyhow::Result<()> {
     let scene = notice.scene;
     scene.chapter(
         "Anna proves the delivery",
-        "The same signature is part of her proof. Anybody can verify that offline, with the cluster's public trust file.",
+        "The same signature is part of her proof. Anybody can verify it offline with the cluster's trust file.",
     )?;
     notice.request_proof(0, NOTHING).await?;
     notice.verify("released", first(7)).await?;
