@@ -42,6 +42,11 @@ jobs:
           path: /var/cache/ci
           key: ci-${{ hashFiles('Cargo.lock', 'tools/setup') }}
           restore-keys: ci-
+      # For cargo-deny, Helm and other tools that Debian does not have.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - name: Prepare the container
         run: |
           git config --system --add safe.directory '*'
@@ -56,10 +61,10 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/cache@v4
+      - uses: mamba-org/setup-micromamba@v2
         with:
-          path: target/tools
-          key: tools-${{ hashFiles('tools/setup') }}
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: make advisories
       - name: Audit the packages bundled in the verification page
         working-directory: client/verify-page
