@@ -140,6 +140,7 @@ async fn kill_leader(scene: &Scene, nodes: &mut Nodes) -> anyhow::Result<String>
     reminder.accept().await?;
     reminder.request_proof(0, first(1)).await?;
     reminder.verify("released", NOTHING).await?;
+    scene.say("The proof is valid, with the votes of the three remaining servers.")?;
     Ok(leader)
 }
 
