@@ -11,9 +11,11 @@
 mod examples;
 mod go;
 mod host;
+mod layout;
 mod notify;
 mod page;
 mod pages;
+mod released_links;
 
 use std::path::{Path, PathBuf};
 

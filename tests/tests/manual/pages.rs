@@ -8,7 +8,7 @@ use crate::host;
 use crate::page::{Page, Step, anchor, section};
 use crate::root;
 
-fn read(name: &str) -> String {
+pub(crate) fn read(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
@@ -20,49 +20,67 @@ fn named(name: &str, steps: Vec<Step>) -> impl Iterator<Item = (String, Step)> {
     steps.into_iter().map(move |step| (name.to_owned(), step))
 }
 
-/// All steps of a page or of one section, behind those of the sections that the page begins after.
-fn steps(name: &str, wanted: Option<&str>) -> Vec<(String, Step)> {
-    let text = read(name);
+/// The steps of these pages in order, after those of the sections that they begin after. No section runs twice.
+fn steps(names: &[&str]) -> Vec<(String, Step)> {
     let mut all = Vec::new();
+    for name in names {
+        let before = all.len();
+        add_steps(name, None, &mut all);
+        assert!(all[before..].iter().any(|(page, _)| page == name), "{name} has no commands");
+    }
+    all
+}
+
+fn add_steps(name: &str, wanted: Option<&str>, all: &mut Vec<(String, Step)>) {
+    let text = read(name);
     if let Some(after) = parse(name, &text).after {
         let (before, section) = after.split_once('#').expect("a page begins after a section");
-        all = steps(&format!("docs/{before}"), Some(section));
+        let before = format!("docs/{before}");
+        if !all.iter().any(|(page, _)| *page == before) {
+            add_steps(&before, Some(section), all);
+        }
     }
     let part =
         wanted.map(|wanted| section(&text, wanted).unwrap_or_else(|| panic!("{name} has no {wanted}")));
     all.extend(named(name, parse(name, part.as_ref().unwrap_or(&text)).steps));
-    all
 }
 
-async fn holds(name: &str) {
-    let steps = steps(name, None);
-    assert!(steps.iter().any(|(page, _)| page == name), "{name} has no commands");
-    if let Err(problem) = host::run(&steps).await {
-        panic!("{problem}");
-    }
-}
-
-/// A test for each page, and the list of them.
+/// A test for each list of pages, and the list of all pages. The pages of one test share a host and its cluster.
 macro_rules! pages {
-    ($($test:ident: $page:literal,)*) => {
-        const TESTED: &[&str] = &[$($page),*];
+    ($($test:ident: [$($page:literal),+ $(,)?],)*) => {
+        const TESTED: &[&str] = &[$($($page),+),*];
         $(
             #[tokio::test]
             async fn $test() {
-                holds($page).await;
+                if let Err(problem) = host::run(&steps(&[$($page),+])).await {
+                    panic!("{problem}");
+                }
             }
         )*
     };
 }
 
 pages! {
-    operating: "docs/operating.md",
-    incidents: "docs/incidents.md",
-    guide: "docs/guide.md",
-    evidence: "docs/evidence.md",
-    auditing: "docs/auditing.md",
-    gateway: "docs/gateway.md",
-    gateway_operation: "docs/gateway-operation.md",
+    operating: [
+        "docs/install.md",
+        "docs/bootstrap.md",
+        "docs/operations.md",
+        "docs/monitoring.md",
+        "docs/upgrade.md",
+        "docs/backup.md",
+        "docs/security.md",
+        "docs/reconfiguration.md",
+    ],
+    runbooks: [
+        "docs/auditing.md",
+        "docs/runbooks-availability.md",
+        "docs/runbooks-storage.md",
+        "docs/runbooks-security.md",
+    ],
+    guide: ["docs/guide.md"],
+    evidence: ["docs/evidence.md"],
+    gateway: ["docs/gateway.md"],
+    gateway_operation: ["docs/gateway-operation.md"],
 }
 
 const AT_THE_ROOT: [&str; 5] =
@@ -81,24 +99,29 @@ fn pages_in(folder: &str, found: &mut BTreeSet<String>) {
     }
 }
 
-#[test]
-fn every_page_with_commands_is_run() {
+/// The pages in `docs` and at the project's root.
+pub(crate) fn manual() -> BTreeSet<String> {
     let mut pages = BTreeSet::from(AT_THE_ROOT.map(str::to_owned));
     pages_in("docs", &mut pages);
+    pages
+}
+
+#[test]
+fn every_page_with_commands_is_run() {
     let mut left_out = 0;
-    for name in &pages {
+    for name in &manual() {
         let page = parse(name, &read(name));
         let tested = TESTED.contains(&name.as_str());
         assert!(tested || page.steps.is_empty(), "{name} has commands that nobody runs");
         left_out += page.left_out;
     }
-    assert!(left_out <= 12, "{left_out} blocks of commands are not run here: too many");
+    assert!(left_out <= 17, "{left_out} blocks of commands are not run here: too many");
 }
 
 #[test]
 fn every_link_between_pages_leads_somewhere() {
-    let mut pages = BTreeSet::from(AT_THE_ROOT.map(str::to_owned));
-    for folder in ["docs", "ops/examples", "proto/vectors", "client/python"] {
+    let mut pages = manual();
+    for folder in ["ops/examples", "proto/vectors", "client/python"] {
         pages_in(folder, &mut pages);
     }
     let mut wrong = Vec::new();

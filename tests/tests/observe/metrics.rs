@@ -15,14 +15,14 @@ const GATEWAY: &str = "fairpost_gateway_";
 pub(super) struct Row {
     kind: &'static str,
     labels: BTreeSet<String>,
-    /// What stands between backquotes in its meaning: the values of its labels, among other words.
+    /// What stands between backquotes in its notes: the values of its labels, among other words.
     words: BTreeSet<String>,
     pub(super) alert: String,
 }
 
-/// The kind of a metric, which the page tells by the name's end and by the first word of the meaning.
-fn kind(name: &str, meaning: &str) -> &'static str {
-    if meaning.starts_with("histogram: ") {
+/// The kind of a metric, which the page tells by the name's end and by the first words of its notes.
+fn kind(name: &str, notes: &str) -> &'static str {
+    if notes.starts_with("This histogram ") {
         "histogram"
     } else if name.ends_with("_total") {
         "counter"
@@ -42,13 +42,13 @@ fn text() -> String {
 
 /// The cells of all tables' rows with so many of them.
 fn rows(text: &str, cells: usize) -> impl Iterator<Item = Vec<&str>> {
-    let rows = text.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
-    rows.map(|row| row.split(" | ").map(str::trim).collect::<Vec<_>>()).filter(move |row| row.len() == cells)
+    let rows = text.lines().filter_map(|line| line.strip_prefix('|')?.strip_suffix('|'));
+    rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>()).filter(move |row| row.len() == cells)
 }
 
 /// All metrics in docs/metrics.md, by name.
 pub(super) fn documented() -> BTreeMap<String, Row> {
-    let text = text().replace("| |", "| - |");
+    let text = text();
     let mut found = BTreeMap::new();
     for row in rows(&text, 4).filter(|row| row[0].starts_with("`fairpost_")) {
         for name in quoted(row[0]) {
@@ -63,7 +63,7 @@ pub(super) fn documented() -> BTreeMap<String, Row> {
 /// The values that `reason` may have: the list below the tables.
 fn reasons() -> BTreeSet<String> {
     let text = text();
-    let (_, listed) = text.split_once("\nRejections: ").unwrap();
+    let (_, listed) = text.split_once("\n### Values of the label `reason`\n").unwrap();
     quoted(listed)
 }
 

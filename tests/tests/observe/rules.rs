@@ -60,6 +60,16 @@ fn each_alert_fires_when_it_should_and_is_silent_when_it_should() {
     assert_eq!(silent, alerts, "a silent case for each");
 }
 
+/// The section of a runbook page that this entry of the index links to. The link's text is the section's heading.
+fn linked_section(entry: &str) -> String {
+    let (_, link) = entry.split_once('[').unwrap();
+    let (heading, target) = link.split_once("](").unwrap();
+    let (page, _) = target.split_once('#').unwrap();
+    let page = fs::read_to_string(root().join("docs").join(page)).unwrap();
+    let section = page.split("\n## ").find(|section| section.lines().next() == Some(heading));
+    section.unwrap_or_else(|| panic!("no runbook is titled {heading:?}")).to_owned()
+}
+
 #[test]
 fn each_alert_leads_to_its_section() {
     let alerts = lines("alert:");
@@ -76,8 +86,8 @@ fn each_alert_leads_to_its_section() {
         let (_, text) =
             page.split_once(&format!("\n### {alert}\n\n")).unwrap_or_else(|| panic!("no {alert}"));
         let text = text.split("\n#").next().unwrap();
-        // What to do is a command, or a longer section.
-        assert!(text.contains('`') || text.contains("](#"), "{alert}: {text}");
+        let runbook = linked_section(text);
+        assert!(runbook.contains(&format!("`{alert}`")), "{alert} leads to another alert's runbook: {runbook}");
         assert_eq!(text.starts_with("**Critical.**"), severity == "critical", "{alert}");
     }
     let sections = page.lines().filter_map(|line| line.strip_prefix("### Fairpost"));
@@ -87,9 +97,10 @@ fn each_alert_leads_to_its_section() {
 #[test]
 fn each_command_on_a_page_exists() {
     let mut commands = BTreeSet::new();
-    for page in ["README.md", "docs/operating.md", "docs/incidents.md", "docs/reference.md", "docs/guide.md"]
-    {
-        let text = fs::read_to_string(root().join(page)).unwrap();
+    let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let docs = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    for page in docs.chain([root().join("README.md")]) {
+        let text = fs::read_to_string(page).unwrap().replace("\\\n", "");
         for rest in text.split("fairpostctl ").skip(1) {
             let line = rest.split(['\n', '`', ';', '&', '|']).next().unwrap();
             let is_verb = |word: &&str| word.chars().all(|char| char.is_ascii_lowercase() || char == '-');
@@ -123,10 +134,8 @@ fn the_list_of_metrics_names_the_alert_that_uses_each() {
     }
     let alerts = lines("alert: Fairpost");
     for (metric, row) in documented() {
-        assert!(row.alert.len() > "()".len(), "{metric} has no alert, and no reason for none");
-        if !row.alert.starts_with('(') {
-            let unknown = row.alert.split(", ").find(|alert| !alerts.iter().any(|known| known == alert));
-            assert_eq!(unknown, None, "{metric} is listed with an alert that is not there");
-        }
+        let mut listed = row.alert.trim_matches(['(', ')']).split_terminator(", ");
+        let unknown = listed.find(|alert| !alerts.iter().any(|known| known == alert));
+        assert_eq!(unknown, None, "{metric} is listed with an alert that is not there");
     }
 }

@@ -1,0 +1,38 @@
+//! The pages and headings that the alert rules, units and programs of commits 8b220a6 and 2a01ecd link to still exist.
+
+use crate::page::anchor;
+use crate::pages::{manual, read};
+
+/// Anchors in `docs/incidents.md`. The alerts of 8b220a6 name `docs/runbooks/ALERT.md`, which the changelog maps to these.
+const ANCHORS: &str = "\
+    a-compromised-server a-dead-server a-full-disk a-lost-share a-wrong-clock another-view \
+    ended-certificates fairpostbadshares fairpostcertificateexpiry fairpostclockskew fairpostdiskfilling \
+    fairpostdiskfull fairpostdiskfullsoon fairpostepochhalfended fairpostepochnotretired \
+    fairpostequivocation fairpostexchangesstuck fairpostforks fairpostgatewayauthorityexpiry \
+    fairpostgatewayclusterslow fairpostgatewaycodeswrong fairpostgatewaydeferred fairpostgatewaydown \
+    fairpostgatewaymissing fairpostgatewaytasksfail fairpostgatewaytasksoverdue fairpostgatewayunhealthy \
+    fairpostleaderchanges fairpostmemberblamed fairpostmemberdown fairpostnewera fairpostnextserverfails \
+    fairpostnoleader fairpostnotready fairpostproofsmissing fairpostquorummarginzero fairpostrejectedspike \
+    fairpostrestarts fairpostshareclosed fairpostsharenoterased fairpostshareusedup fairpostslowfsync \
+    fairpostslowrelease fairpostsnapshotfork \
+";
+const PAGES: &str = "cluster gateway guide incidents json metrics operating performance protocol reference threat-model";
+
+#[test]
+fn released_anchors_lead_to_runbooks() {
+    let index = read("docs/incidents.md");
+    for wanted in ANCHORS.split_whitespace() {
+        let mut entries = index.split("\n### ").filter_map(|entry| entry.split_once('\n'));
+        let entry = entries.find(|(heading, _)| anchor(heading) == wanted);
+        let (_, text) = entry.unwrap_or_else(|| panic!("docs/incidents.md has no heading for #{wanted}"));
+        assert!(text.contains("](runbooks-"), "#{wanted} links to no runbook");
+    }
+}
+
+#[test]
+fn released_page_names_still_exist() {
+    let pages = manual();
+    for page in PAGES.split_whitespace() {
+        assert!(pages.contains(&format!("docs/{page}.md")), "docs/{page}.md is missing");
+    }
+}
