@@ -48,7 +48,8 @@ fn unwrapped(text: &str) -> Vec<usize> {
 #[test]
 fn only_prose_needs_wrapping() {
     let long = "word ".repeat(25);
-    let text = format!("{long}\n| {long} |\n    {long}\n```\n{long}\n```\n[{long}](a.md).\n[a](a.md) {long}\n");
+    let text =
+        format!("{long}\n| {long} |\n    {long}\n```\n{long}\n```\n[{long}](a.md).\n[a](a.md) {long}\n");
     assert_eq!(unwrapped(&text), [1, 8]);
 }
 
@@ -64,5 +65,8 @@ fn pages_are_short() {
     let pages = manual().into_iter().filter(|page| !LONG_PAGES.contains(&page.as_str()));
     let too_long: Vec<_> =
         pages.map(|page| (read(&page).len(), page)).filter(|(bytes, _)| *bytes > MAX_BYTES).collect();
-    assert!(too_long.is_empty(), "split these pages by task, and don't compress their sentences: {too_long:?}");
+    assert!(
+        too_long.is_empty(),
+        "split these pages by task, and don't compress their sentences: {too_long:?}"
+    );
 }

@@ -16,7 +16,8 @@ const ANCHORS: &str = "\
     fairpostrestarts fairpostshareclosed fairpostsharenoterased fairpostshareusedup fairpostslowfsync \
     fairpostslowrelease fairpostsnapshotfork \
 ";
-const PAGES: &str = "cluster gateway guide incidents json metrics operating performance protocol reference threat-model";
+const PAGES: &str =
+    "cluster gateway guide incidents json metrics operating performance protocol reference threat-model";
 
 #[test]
 fn released_anchors_lead_to_runbooks() {

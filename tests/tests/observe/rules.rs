@@ -87,7 +87,10 @@ fn each_alert_leads_to_its_section() {
             page.split_once(&format!("\n### {alert}\n\n")).unwrap_or_else(|| panic!("no {alert}"));
         let text = text.split("\n#").next().unwrap();
         let runbook = linked_section(text);
-        assert!(runbook.contains(&format!("`{alert}`")), "{alert} leads to another alert's runbook: {runbook}");
+        assert!(
+            runbook.contains(&format!("`{alert}`")),
+            "{alert} leads to another alert's runbook: {runbook}"
+        );
         assert_eq!(text.starts_with("**Critical.**"), severity == "critical", "{alert}");
     }
     let sections = page.lines().filter_map(|line| line.strip_prefix("### Fairpost"));
