@@ -1,9 +1,9 @@
-//! The pages and headings that the alert rules, units and programs of commits 8b220a6 and 2a01ecd link to still exist.
+//! The pages and headings that releases 8b220a6 and 2a01ecd link to, from alerts, units and programs, still exist.
 
 use crate::page::anchor;
 use crate::pages::{manual, read};
 
-/// Anchors in `docs/incidents.md`. The alerts of 8b220a6 name `docs/runbooks/ALERT.md`, which the changelog maps to these.
+/// Anchors in `docs/incidents.md`. The changelog maps each `docs/runbooks/ALERT.md` of 8b220a6 to one of these.
 const ANCHORS: &str = "\
     a-compromised-server a-dead-server a-full-disk a-lost-share a-wrong-clock another-view \
     ended-certificates fairpostbadshares fairpostcertificateexpiry fairpostclockskew fairpostdiskfilling \
