@@ -14,9 +14,12 @@ use fairpost_proto::armor;
 
 pub(crate) use asn1::{addresses, is_signed_with_rsa};
 pub use content::Content;
-use content::Found;
+use content::FileContents;
 
 use crate::{pem, saved};
+
+/// The preferred name of [`Content`].
+pub type UnexpectedContent = Content;
 
 /// The largest file that is read.
 pub const MAX_BYTES: usize = 4 * 1024 * 1024;
@@ -126,11 +129,11 @@ fn first(others: &[Content]) -> Content {
 }
 
 /// All that is in a file, or in a mail that brought it, and what is wrong with a part that can't be read.
-fn read(file: &[u8]) -> Result<(Found, Option<pem::Error>), Error> {
+fn read(file: &[u8]) -> Result<(FileContents, Option<pem::Error>), Error> {
     if file.len() > MAX_BYTES {
         return Err(Error::TooLarge);
     }
-    let (mut found, mut damage) = (Found::default(), None);
+    let (mut found, mut damage) = (FileContents::default(), None);
     // What can't be looked into, such as PKCS #12, may still be known by its own bytes.
     found.add(file);
     let walked = saved::pieces(file, |piece| {

@@ -24,7 +24,7 @@
 //! # Guarantees
 //!
 //! - Of a mail's header, and of those of mails forwarded in it, the lines that are for the sender alone are left out
-//!   (`private`; test `private_lines_stay_behind_however_saved`). All other bytes stay as they are.
+//!   (`private_headers`; test `private_lines_stay_behind_however_saved`). All other bytes stay as they are.
 //! - What is signed in the mail stays whole, since its signature would break: the lines in it are named instead
 //!   ([`Warning::Kept`]). A mail that is attached in base64 is not looked into.
 //! - What is no mail is sealed as it is, with a warning. Nobody is asked to sign for nothing ([`Error::Empty`]).
@@ -32,7 +32,7 @@
 
 mod header;
 mod lines;
-mod private;
+mod private_headers;
 mod scan;
 mod warning;
 

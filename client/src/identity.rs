@@ -21,8 +21,8 @@
 
 mod advice;
 mod certify;
-mod standing;
 mod text;
+mod validity;
 
 use std::path::Path;
 
@@ -40,10 +40,16 @@ use rcgen::{
 use zeroize::Zeroizing;
 
 pub use certify::{Certified, CertifyError};
-pub use standing::{Problem, Standing, Summary};
+pub use validity::{Problem, Standing, Summary};
 
 use crate::certificates::{self, CertificateBundle};
 use crate::{pem, secret_file, x509};
+
+/// The preferred name of [`Standing`].
+pub type Validity = Standing;
+
+/// The preferred name of [`Certified`].
+pub type CertifyOutcome = Certified;
 
 /// The label of the sealing key.
 const SEALING_KEY: &str = "FAIRPOST SEALING KEY";

@@ -32,6 +32,8 @@
 //! - Nothing of a mail is handed over before its content has been checked ([`Client::open`]).
 //! - Memory does not grow with a mail: what must be kept is in [`spool`].
 
+#![deny(missing_docs)]
+
 pub mod address;
 #[doc(hidden)]
 pub mod arguments;

@@ -26,7 +26,7 @@
 //!   the last, or is the last. Else a signer could add certificates of its own making, over which judges differ;
 //! - and that anchor is valid at that time itself.
 //!
-//! Those are the rules of the newest [`Level`]. The first one's are narrower, and stand in the module `first`.
+//! Those are the rules of the newest [`Level`]. The first one's are narrower, and stand in the module `level1`.
 //!
 //! Revocation is not looked at here: that is for the servers' log ([`crate::revocation`]).
 //!
@@ -57,8 +57,8 @@ mod crl;
 mod der;
 mod error;
 mod fields;
-mod first;
 mod key;
+mod level1;
 mod names;
 mod path;
 mod signature;
@@ -71,11 +71,12 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 pub use anchor::Anchor;
 pub use crl::CrlError;
 pub use error::Error;
+use hashlink::LruCache;
 pub use key::{Key, key_id};
 
 use crate::ids::{Digest, Timestamp};
 use crate::level::Level;
-use crate::memo::{self, Memo, Path, Recent};
+use crate::verify_cache::{self, Path, VerifyCache};
 use certificate::{Certificate, Role};
 use fields::Fields;
 
@@ -89,18 +90,18 @@ struct Parsed {
     key: Key,
     parsed: Vec<Certificate>,
     /// What the first level reads of the certificates, or why it refuses them, once somebody has asked.
-    first: OnceLock<Result<Vec<first::Certificate>, Error>>,
+    first: OnceLock<Result<Vec<level1::Certificate>, Error>>,
 }
 
-/// How many parsed chains are remembered, at least.
-const REMEMBERED: usize = 512;
+/// How many parsed chains are cached.
+const REMEMBERED: usize = 1024;
 /// A longer chain is not remembered, in bytes.
 const REMEMBERED_BYTES: usize = 4096;
 
 /// Chains that were parsed lately, by their certificates: a person's certificate comes with everything that the person signs,
 /// and what it parses to follows from its bytes alone.
-static LATELY: LazyLock<Mutex<Recent<Vec<Vec<u8>>, Chain>>> =
-    LazyLock::new(|| Mutex::new(Recent::new(REMEMBERED)));
+static PARSED: LazyLock<Mutex<LruCache<Vec<Vec<u8>>, Chain>>> =
+    LazyLock::new(|| Mutex::new(LruCache::new(REMEMBERED)));
 
 impl Chain {
     /// How many certificates a chain may have.
@@ -113,11 +114,11 @@ impl Chain {
         if certificates.iter().map(Vec::len).sum::<usize>() > REMEMBERED_BYTES {
             return Self::parse_anew(certificates);
         }
-        if let Some(chain) = memo::locked(&LATELY).get(&certificates) {
+        if let Some(chain) = verify_cache::locked(&PARSED).get(&certificates).cloned() {
             return Ok(chain);
         }
         let chain = Self::parse_anew(certificates.clone())?;
-        memo::locked(&LATELY).put(certificates, chain.clone());
+        verify_cache::locked(&PARSED).insert(certificates, chain.clone());
         Ok(chain)
     }
 
@@ -183,7 +184,7 @@ impl Chain {
     pub(crate) fn verify_once(
         &self,
         anchors: &[Anchor],
-        memo: &Memo,
+        memo: &VerifyCache,
         address: &str,
         at: Timestamp,
     ) -> Result<(), Error> {
@@ -195,7 +196,7 @@ impl Chain {
         &self,
         level: Level,
         anchors: &[Anchor],
-        memo: &Memo,
+        memo: &VerifyCache,
         address: &str,
         at: Timestamp,
     ) -> Result<(), Error> {
@@ -232,14 +233,14 @@ impl Chain {
     fn find_path(&self, level: Level, anchors: &[Anchor], at: Timestamp) -> Result<Path, Error> {
         let certificates = &self.0.certificates;
         if level == Level::FIRST {
-            first::find_path(certificates, self.first()?, anchors, at)
+            level1::find_path(certificates, self.first()?, anchors, at)
         } else {
             path::find(certificates, &self.0.parsed, anchors, at)
         }
     }
 
-    fn first(&self) -> Result<&[first::Certificate], Error> {
-        let read = self.0.first.get_or_init(|| first::parse(&self.0.certificates));
+    fn first(&self) -> Result<&[level1::Certificate], Error> {
+        let read = self.0.first.get_or_init(|| level1::parse(&self.0.certificates));
         read.as_deref().map_err(Clone::clone)
     }
 }

@@ -27,7 +27,7 @@ use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::chain::{self, Chain};
 use crate::ids::{Digest, KeyId};
-use crate::memo::Memo;
+use crate::verify_cache::VerifyCache;
 
 const ALG: i64 = 1;
 const KID: i64 = 4;
@@ -267,7 +267,7 @@ impl<P: Payload<Signer = Chain>> Signed<P> {
     }
 
     /// As [`Signed::verify_by_chain`], where what `memo` knows to hold is not computed again.
-    pub(crate) fn verify_once(&self, memo: &Memo) -> Result<(), Error> {
+    pub(crate) fn verify_once(&self, memo: &VerifyCache) -> Result<(), Error> {
         let object = self.digest();
         if !memo.is_signed(&object) {
             self.verify_by_chain()?;

@@ -106,7 +106,7 @@ impl Payload for Head {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
     /// What a party asks for.
-    Party(Demand),
+    Party(PartyCommand),
     /// A later round for an exchange whose votes were split.
     Round(Opening),
     /// The cluster goes to a higher level: an [`ApprovedUpgrade`](crate::upgrade::ApprovedUpgrade).
@@ -117,7 +117,7 @@ pub enum Command {
 
 /// What a party asks of the cluster: [`crate::evidence::check`] checks it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Demand {
+pub struct PartyCommand {
     /// The verdict asked for.
     pub verdict: Verdict,
     /// The sender's NRO.
@@ -159,8 +159,8 @@ impl Opening {
     }
 }
 
-impl From<Demand> for Command {
-    fn from(demand: Demand) -> Self {
+impl From<PartyCommand> for Command {
+    fn from(demand: PartyCommand) -> Self {
         Self::Party(demand)
     }
 }
@@ -228,7 +228,9 @@ impl Command {
                     return Err(cbor::Error::Value { what, expected, found: hex::encode(found) });
                 }
             },
-            Some(verdict) => Self::Party(Demand { verdict, nro, evidence: owned(reader.bytes_or_null()?) }),
+            Some(verdict) => {
+                Self::Party(PartyCommand { verdict, nro, evidence: owned(reader.bytes_or_null()?) })
+            }
             None => {
                 let count = reader.array_from_one("the statements", Quorum::MAX_SERVERS as u64)?;
                 let statements =

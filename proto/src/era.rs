@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! An **era** is one life of the log in which Raft orders requests. A leader that lies can leave honest members with logs in which they can't go on
-//! together. Then each of them signs a [`Call`] for the next era, with [landmarks](Landmark) of its ledger. One member, another in each era, signs a
+//! together. Then each of them signs a [`Call`] for the next era, with [landmarks](LedgerPosition) of its ledger. One member, another in each era, signs a
 //! [`Start`] with the calls of a quorum, and names one that has come furthest. All go back to where their ledgers part from that one, and go on from
 //! there together.
 //!
@@ -121,7 +121,7 @@ impl EraId {
 
 /// An entry of a member's ledger, and all that led there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Landmark {
+pub struct LedgerPosition {
     /// The entry's sequence.
     pub sequence: u64,
     /// One digest for all entries up to it.
@@ -136,7 +136,7 @@ pub struct Call {
     /// The member's clock.
     pub clock: Timestamp,
     /// The last entry of whose log a quorum has signed the root, and some before it, the last one first. None: there is no such entry yet.
-    pub landmarks: Vec<Landmark>,
+    pub landmarks: Vec<LedgerPosition>,
 }
 
 impl Call {
@@ -173,7 +173,7 @@ impl Payload for Call {
         })?;
         map.key(reader, 5)?;
         let count = reader.array("the landmarks", LANDMARKS as u64)?;
-        let mut landmarks: Vec<Landmark> = Vec::new();
+        let mut landmarks: Vec<LedgerPosition> = Vec::new();
         for _ in 0..count {
             reader.array_of("a landmark", 2, "2")?;
             let sequence = reader.uint()?;
@@ -181,7 +181,7 @@ impl Payload for Call {
                 let (what, expected) = ("a landmark", "one before the last, and not 0");
                 return Err(cbor::Error::Value { what, expected, found: sequence.to_string() }.into());
             }
-            landmarks.push(Landmark { sequence, history: Digest::new(reader.bytes32("a history")?) });
+            landmarks.push(LedgerPosition { sequence, history: Digest::new(reader.bytes32("a history")?) });
         }
         Ok(Self { era, clock, landmarks })
     }
@@ -190,7 +190,7 @@ impl Payload for Call {
         self.era.write(writer);
         writer.uint(4).uint(self.clock.millis());
         writer.uint(5).array(self.landmarks.len());
-        for Landmark { sequence, history } in &self.landmarks {
+        for LedgerPosition { sequence, history } in &self.landmarks {
             writer.array(2).uint(*sequence).bytes(history.as_bytes());
         }
     }
@@ -224,11 +224,11 @@ impl Payload for Start {
 
 /// Where an era begins, by a start that holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Beginning {
+pub struct EraOrigin {
     /// The era.
     pub era: u32,
     /// The entry at which it begins, and some before it, the last one first. None: it begins before the first entry.
-    pub landmarks: Vec<Landmark>,
+    pub landmarks: Vec<LedgerPosition>,
     /// The earliest clock in the calls.
     pub called: Timestamp,
 }
@@ -269,7 +269,7 @@ fn signed<P: Payload<Signer = KeyId>>(
 /// # Errors
 ///
 /// If it does not.
-pub fn check(view: &View, start: &Signed<Start>) -> Result<Beginning, Error> {
+pub fn check(view: &View, start: &Signed<Start>) -> Result<EraOrigin, Error> {
     let Start { era: id, chosen, calls } = start.payload();
     let era = id.number;
     let (found, expected) = (signed(view, start, *id, era)?, starter(view, era));
@@ -295,7 +295,7 @@ pub fn check(view: &View, start: &Signed<Start>) -> Result<Beginning, Error> {
     let named = usize::try_from(*chosen).ok().and_then(|place| parsed.into_iter().nth(place));
     let found = named.as_ref().map_or(0, Call::furthest);
     match named {
-        Some(Call { landmarks, .. }) if found == expected => Ok(Beginning { era, landmarks, called }),
+        Some(Call { landmarks, .. }) if found == expected => Ok(EraOrigin { era, landmarks, called }),
         _ => Err(Error::Behind { expected, found }),
     }
 }

@@ -3,6 +3,8 @@
 //! Pure code: no I/O of its own (streams come as [`std::io::Read`] and [`std::io::Write`]), no clock, no
 //! network. Bytes from outside are parsed once, into types that can't hold an invalid value.
 
+#![deny(missing_docs)]
+
 pub mod approval;
 pub mod armor;
 pub mod binding;
@@ -18,13 +20,13 @@ pub mod era;
 pub mod escrow;
 pub mod evidence;
 pub mod evidence_log;
+mod excerpt;
 pub mod grant;
 pub mod ids;
 pub mod leaf;
 pub mod letter;
 pub mod level;
 pub mod lock;
-mod memo;
 pub mod merkle;
 pub mod misconduct;
 pub mod node_card;
@@ -36,7 +38,6 @@ pub mod request;
 pub mod revocation;
 pub mod round;
 pub mod sealed;
-mod shown;
 pub mod suspicion;
 pub mod terms;
 pub mod threshold;
@@ -46,5 +47,6 @@ pub mod upgrade;
 #[cfg(test)]
 mod vectors;
 pub mod verify;
+mod verify_cache;
 pub mod view;
 pub mod vote;

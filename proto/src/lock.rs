@@ -50,6 +50,9 @@ use zeroize::Zeroizing;
 use crate::ids::Digest;
 use crate::threshold::{self, Message, PublicKey, SUITE, Token, parse_g1};
 
+/// The preferred name of [`Locked`].
+pub type LockedKey = Locked;
+
 /// The length of a file key, and of V and W.
 const KEY: usize = 16;
 

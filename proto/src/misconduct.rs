@@ -12,7 +12,7 @@
 //!
 //! # Guarantees
 //!
-//! A [`Conviction`] exists only for two valid signatures of one member (or two valid tokens) over statements that
+//! A [`ProvenMisconduct`] exists only for two valid signatures of one member (or two valid tokens) over statements that
 //! contradict each other ([`verify`]; vectors `misconduct.json` break each condition in turn; test
 //! `no_honest_member_can_be_convicted`).
 
@@ -109,7 +109,7 @@ pub enum Error {
 
 /// A vote for a leaf.
 #[derive(Clone, Debug)]
-pub struct Voted {
+pub struct LeafVote {
     /// The leaf.
     pub leaf: Leaf,
     /// The vote.
@@ -131,9 +131,9 @@ pub struct Signature {
 
 /// Two statements that no honest server makes both.
 #[derive(Clone, Debug)]
-pub enum Act {
+pub enum Equivocation {
     /// A member voted for two leaves of one exchange in one round (perhaps in one ballot).
-    Leaves(Box<[Voted; 2]>),
+    Leaves(Box<[LeafVote; 2]>),
     /// A member signed two roots for one size of the evidence log.
     Roots(Box<[Signed<Vote>; 2]>),
     /// A leader stamped two entries for one term and sequence.
@@ -174,7 +174,7 @@ impl fmt::Display for Culprit {
 
 /// What a proof of misconduct proves.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Conviction {
+pub struct ProvenMisconduct {
     /// Who did it.
     pub culprit: Culprit,
     /// What both statements are about.
@@ -191,10 +191,10 @@ pub struct Misconduct {
     /// The cluster's genesis and views.
     pub trust: Trust,
     /// What was done.
-    pub act: Act,
+    pub act: Equivocation,
 }
 
-impl Voted {
+impl LeafVote {
     fn write(&self) -> Vec<u8> {
         let proved = self.vote.with_proof(&vote::write_proof(&self.proof));
         Writer::new().array(2).bytes(&self.leaf.to_bytes()).bytes(&proved).finish()
@@ -230,15 +230,15 @@ impl Signature {
 
 impl Misconduct {
     /// This act against the cluster of `trust`; the order of its statements does not matter.
-    pub fn new(trust: Trust, act: Act) -> Self {
+    pub fn new(trust: Trust, act: Equivocation) -> Self {
         let mut act = act;
         let [first, second] = act.statements();
         if first > second {
             match &mut act {
-                Act::Leaves(both) => both.reverse(),
-                Act::Roots(both) => both.reverse(),
-                Act::Entries(both) => both.reverse(),
-                Act::Tokens(both) => both.reverse(),
+                Equivocation::Leaves(both) => both.reverse(),
+                Equivocation::Roots(both) => both.reverse(),
+                Equivocation::Entries(both) => both.reverse(),
+                Equivocation::Tokens(both) => both.reverse(),
             }
         }
         Self { trust, act }
@@ -292,10 +292,10 @@ impl Misconduct {
             return Err(Error::Order);
         }
         let act = match kind {
-            1 => Act::Leaves(Box::new([Voted::parse(first)?, Voted::parse(second)?])),
-            2 => Act::Roots(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
-            3 => Act::Entries(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
-            4 => Act::Tokens(Box::new([Signature::parse(first)?, Signature::parse(second)?])),
+            1 => Equivocation::Leaves(Box::new([LeafVote::parse(first)?, LeafVote::parse(second)?])),
+            2 => Equivocation::Roots(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
+            3 => Equivocation::Entries(Box::new([Signed::parse(first)?, Signed::parse(second)?])),
+            4 => Equivocation::Tokens(Box::new([Signature::parse(first)?, Signature::parse(second)?])),
             found => {
                 let (what, expected) = ("the kind of misconduct", "1 to 4");
                 return Err(cbor::Error::Value { what, expected, found: found.to_string() }.into());
@@ -305,7 +305,7 @@ impl Misconduct {
     }
 }
 
-impl Act {
+impl Equivocation {
     const fn kind(&self) -> u64 {
         match self {
             Self::Leaves(_) => 1,
@@ -317,7 +317,7 @@ impl Act {
 
     fn statements(&self) -> [Vec<u8>; 2] {
         match self {
-            Self::Leaves(both) => both.each_ref().map(Voted::write),
+            Self::Leaves(both) => both.each_ref().map(LeafVote::write),
             Self::Roots(both) => both.each_ref().map(|vote| vote.bytes().to_vec()),
             Self::Entries(both) => both.each_ref().map(|head| head.bytes().to_vec()),
             Self::Tokens(both) => both.each_ref().map(Signature::write),
@@ -330,15 +330,15 @@ impl Act {
 /// # Errors
 ///
 /// The first condition that does not hold. Then nobody is convicted, least of all whom the file accuses.
-pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<Conviction, Error> {
+pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<ProvenMisconduct, Error> {
     let trust = &misconduct.trust;
     let (expected, found) = (trusted.cluster(), trust.cluster());
     if expected != found {
         return Err(Error::Cluster { expected, found });
     }
     match &misconduct.act {
-        Act::Leaves(both) => {
-            let said = |voted: &Voted| {
+        Equivocation::Leaves(both) => {
+            let said = |voted: &LeafVote| {
                 voted.proof.verify(&voted.leaf.hash(), &voted.vote.payload().ballot)?;
                 let Leaf { exchange, round, verdict, time, .. } = voted.leaf;
                 let subject = format!("exchange {exchange}, round {round}");
@@ -346,14 +346,14 @@ pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<Conviction, Er
             };
             by_a_member(trust, both.each_ref().map(|voted| &voted.vote), both.each_ref().map(said))
         }
-        Act::Roots(both) => {
+        Equivocation::Roots(both) => {
             let said = |vote: &Signed<Vote>| {
                 let Vote { log_size, log_root, .. } = vote.payload();
                 Ok((format!("the evidence log of size {log_size}"), format!("root {log_root}")))
             };
             by_a_member(trust, both.each_ref(), both.each_ref().map(said))
         }
-        Act::Entries(both) => {
+        Equivocation::Entries(both) => {
             let said = |head: &Signed<Head>| {
                 let Head { epoch, term, sequence, .. } = head.payload();
                 let subject = format!("entry {sequence} of term {term} in epoch {epoch}");
@@ -361,7 +361,7 @@ pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<Conviction, Er
             };
             by_a_member(trust, both.each_ref(), both.each_ref().map(said))
         }
-        Act::Tokens(both) => {
+        Equivocation::Tokens(both) => {
             let cluster = trust.cluster();
             let said = |signature: &Signature| {
                 let Signature { exchange, verdict, token } = *signature;
@@ -411,7 +411,7 @@ fn by_a_member<P: Placed>(
     trust: &Trust,
     signed: [&Signed<P>; 2],
     said: [Said; 2],
-) -> Result<Conviction, Error> {
+) -> Result<ProvenMisconduct, Error> {
     let [first, second] = signed;
     let member = author(trust, first)?;
     author(trust, second)?;
@@ -439,7 +439,7 @@ fn author<'t, P: Placed>(trust: &'t Trust, signed: &Signed<P>) -> Result<&'t Mem
     Ok(member)
 }
 
-fn contradiction(culprit: Culprit, said: [Said; 2]) -> Result<Conviction, Error> {
+fn contradiction(culprit: Culprit, said: [Said; 2]) -> Result<ProvenMisconduct, Error> {
     let [first, second] = said;
     let ((subject, first), (other, second)) = (first?, second?);
     if subject != other {
@@ -448,5 +448,5 @@ fn contradiction(culprit: Culprit, said: [Said; 2]) -> Result<Conviction, Error>
     if first == second {
         return Err(Error::Alike(first));
     }
-    Ok(Conviction { culprit, subject, first, second })
+    Ok(ProvenMisconduct { culprit, subject, first, second })
 }

@@ -27,6 +27,9 @@ use crate::verify;
 use crate::view::View;
 use crate::vote;
 
+/// The preferred name of [`Posted`].
+pub type VerifiedPosting = Posted;
+
 /// Key 0 of the file.
 const TAG: &str = "fairpost/posted/v1";
 /// The largest file that is read at all.

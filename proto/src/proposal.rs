@@ -17,7 +17,7 @@ use crate::chain::{Anchor, key_id};
 use crate::ids::{Digest, KeyId};
 use crate::quorum::Quorum;
 use crate::threshold::Commitment;
-use crate::view::{self, Constitution, Member, Parameters, View};
+use crate::view::{self, ClusterConfig, Member, Parameters, View};
 
 const TAG: &str = "fairpost/proposal/v1";
 
@@ -32,7 +32,7 @@ impl From<cbor::Error> for Error {
     }
 }
 
-/// A constitution without a key: [`Constitution`] says what each value means.
+/// A constitution without a key: [`ClusterConfig`] says what each value means.
 #[derive(Clone, Debug)]
 pub struct Draft {
     /// The members; [`Proposal`] keeps them sorted by name.
@@ -53,9 +53,9 @@ pub struct Draft {
 
 impl Draft {
     /// The constitution with this key.
-    pub fn with(self, commitment: Commitment) -> Constitution {
+    pub fn with(self, commitment: Commitment) -> ClusterConfig {
         let Self { members, faults, operators, agreeing, anchors, auditors, parameters } = self;
-        Constitution { members, faults, commitment, operators, agreeing, anchors, auditors, parameters }
+        ClusterConfig { members, faults, commitment, operators, agreeing, anchors, auditors, parameters }
     }
 }
 

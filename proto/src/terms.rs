@@ -60,7 +60,7 @@ impl Address {
         if is_address(text) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(AddressError { found: crate::shown::text(text) })
+            Err(AddressError { found: crate::excerpt::text(text) })
         }
     }
 

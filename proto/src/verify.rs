@@ -39,6 +39,9 @@ use crate::trust::Trust;
 use crate::view::View;
 use crate::vote;
 
+/// The preferred name of [`Opening`].
+pub type ContentCheck = Opening;
+
 /// The step that failed, and how.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -22,10 +22,10 @@ use crate::cbor::{self, Map, Reader, Writer};
 use crate::chain::{self, Anchor};
 use crate::ids::{ClusterId, Digest, KeyId, Span};
 use crate::level::Level;
-use crate::memo::Memo;
 use crate::proposal::Draft;
 use crate::quorum::{self, Quorum};
 use crate::threshold::{self, Commitment, PublicKey, SharePublicKey};
+use crate::verify_cache::VerifyCache;
 
 const GENESIS: &str = "fairpost/genesis/v1";
 const VIEW: &str = "fairpost/view/v1";
@@ -171,7 +171,7 @@ impl Default for Parameters {
 
 /// What a view and the genesis have in common.
 #[derive(Clone, Debug)]
-pub struct Constitution {
+pub struct ClusterConfig {
     /// The members; [`View`] keeps them sorted by name.
     pub members: Vec<Member>,
     /// How many of them may be compromised.
@@ -190,7 +190,7 @@ pub struct Constitution {
     pub parameters: Parameters,
 }
 
-impl Constitution {
+impl ClusterConfig {
     /// All of it but the commitment.
     pub fn draft(&self) -> Draft {
         Draft {
@@ -207,7 +207,7 @@ impl Constitution {
 
 /// Where a later view comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Previous {
+pub struct PreviousView {
     /// SHA-256 of the view before (or of the genesis).
     pub view: Digest,
     /// Final size of that view's evidence log.
@@ -222,19 +222,19 @@ pub struct View {
     bytes: Vec<u8>,
     cluster: ClusterId,
     epoch: u32,
-    previous: Option<Previous>,
+    previous: Option<PreviousView>,
     quorum: Quorum,
     key_ids: Vec<KeyId>,
     public_key: PublicKey,
     /// Computed when they are asked for: that takes longer than all else here, and only who checks shares needs them.
     share_keys: Arc<OnceLock<Vec<SharePublicKey>>>,
-    memo: Arc<Memo>,
-    body: Constitution,
+    memo: Arc<VerifyCache>,
+    body: ClusterConfig,
 }
 
 impl View {
     /// The genesis of a new cluster called `name`.
-    pub fn genesis(name: &str, mut body: Constitution) -> Result<Self, Error> {
+    pub fn genesis(name: &str, mut body: ClusterConfig) -> Result<Self, Error> {
         body.members.sort_by(|a, b| a.name.cmp(&b.name));
         let mut writer = Writer::new();
         writer.map(10).uint(0).text(GENESIS).uint(1).text(name);
@@ -266,7 +266,7 @@ impl View {
     }
 
     /// The view that follows, with this body.
-    pub fn successor(&self, mut body: Constitution, log_size: u64, log_root: Digest) -> Result<Self, Error> {
+    pub fn successor(&self, mut body: ClusterConfig, log_size: u64, log_root: Digest) -> Result<Self, Error> {
         body.members.sort_by(|a, b| a.name.cmp(&b.name));
         let mut writer = Writer::new();
         writer.map(11).uint(0).text(VIEW).uint(1).uint(u64::from(self.epoch) + 1);
@@ -293,15 +293,15 @@ impl View {
         let log_root = Digest::new(reader.bytes32("the final root")?);
         map.finish(&reader)?;
         reader.finish()?;
-        Self::check(bytes, cluster, epoch, Some(Previous { view, log_size, log_root }), body)
+        Self::check(bytes, cluster, epoch, Some(PreviousView { view, log_size, log_root }), body)
     }
 
     fn check(
         bytes: &[u8],
         cluster: ClusterId,
         epoch: u32,
-        previous: Option<Previous>,
-        body: Constitution,
+        previous: Option<PreviousView>,
+        body: ClusterConfig,
     ) -> Result<Self, Error> {
         let (quorum, key_ids) = check_draft(
             &body.members,
@@ -341,7 +341,7 @@ impl View {
     }
 
     /// Where it comes from; none for the genesis.
-    pub const fn previous(&self) -> Option<Previous> {
+    pub const fn previous(&self) -> Option<PreviousView> {
         self.previous
     }
 
@@ -356,7 +356,7 @@ impl View {
     }
 
     /// What was found to hold under this view's anchors; clones share it.
-    pub(crate) fn memo(&self) -> &Memo {
+    pub(crate) fn memo(&self) -> &VerifyCache {
         &self.memo
     }
 
@@ -406,7 +406,7 @@ impl View {
     }
 
     /// All that it has in common with other views.
-    pub const fn constitution(&self) -> &Constitution {
+    pub const fn constitution(&self) -> &ClusterConfig {
         &self.body
     }
 
@@ -497,7 +497,7 @@ pub(crate) fn short_text(
     }
 }
 
-fn write_constitution(writer: &mut Writer, body: &Constitution) {
+fn write_constitution(writer: &mut Writer, body: &ClusterConfig) {
     write_draft(writer, &body.draft(), Some(&body.commitment));
 }
 
@@ -534,7 +534,7 @@ pub(crate) fn write_draft(writer: &mut Writer, body: &Draft, commitment: Option<
     writer.uint(5).uint(parameters.retention.millis() / 1000);
 }
 
-fn read_constitution(map: &mut Map, reader: &mut Reader<'_>) -> Result<Constitution, Error> {
+fn read_constitution(map: &mut Map, reader: &mut Reader<'_>) -> Result<ClusterConfig, Error> {
     let (members, faults) = read_members(map, reader)?;
     map.key(reader, 4)?;
     let points = reader.array("the commitment", Quorum::MAX_SERVERS as u64)?;

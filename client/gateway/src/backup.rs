@@ -31,7 +31,7 @@ const CONCURRENCY: usize = 16;
 
 /// What was copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Copied {
+pub struct BackupSummary {
     /// Mails of customers.
     pub mails: u64,
     /// Sealed mails, proofs and certificates.
@@ -47,7 +47,7 @@ pub struct Copied {
 /// # Errors
 ///
 /// When the gateway's data can't be read, or the directory can't be written.
-pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
+pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     let database = Database::inspect(&config.database()).await?;
     let database = database.context("there is no database yet: is `data` or `database` right?")?;
     create_private(directory)?;
@@ -77,7 +77,7 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
 /// # Errors
 ///
 /// When the backup is incomplete, damaged or of a newer version, or the database is not empty.
-pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
+pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     let file = directory.join(DATABASE);
     ensure!(file.is_file(), "{} is missing: this is no backup, or one that was interrupted", file.display());
     create_private(&config.data)?;
@@ -105,10 +105,13 @@ async fn copy_files(
     from: &Files,
     to: &Files,
     live: Option<&Database>,
-) -> anyhow::Result<Copied> {
+) -> anyhow::Result<BackupSummary> {
     let mails = snapshot.stages().await?.iter().map(|(_, number)| number).sum();
-    let mut copied =
-        Copied { mails, unencrypted_mails: snapshot.unencrypted_mails().await?, ..Copied::default() };
+    let mut copied = BackupSummary {
+        mails,
+        unencrypted_mails: snapshot.unencrypted_mails().await?,
+        ..BackupSummary::default()
+    };
     let copy = async |file: FileReference| {
         let Some(content) = from.read(&file.name).await? else { return anyhow::Ok(Some(file)) };
         to.put(&file.name, content).await.map(|()| None)

@@ -12,12 +12,12 @@ const PROBE_WAIT: Duration = Duration::from_secs(1);
 
 /// After a failure, one call at a time probes the service, and the others fail quickly.
 #[derive(Default)]
-pub(crate) struct Breaker {
+pub(crate) struct CircuitBreaker {
     is_open: AtomicBool,
     probe: Mutex<()>,
 }
 
-impl Breaker {
+impl CircuitBreaker {
     pub(crate) async fn call<T>(&self, call: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         let mut probe = None;
         if self.is_open.load(Ordering::Relaxed) {
@@ -43,7 +43,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_call_probes_a_failed_service() {
-        let breaker = Breaker::default();
+        let breaker = CircuitBreaker::default();
         breaker.call::<()>(async { bail!("down") }).await.unwrap_err();
         let mut hanging = Box::pin(breaker.call::<()>(std::future::pending()));
         assert!((&mut hanging).now_or_never().is_none());

@@ -15,7 +15,7 @@ use futures::future::join_all;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};
 
-use crate::breaker::Breaker;
+use crate::breaker::CircuitBreaker;
 use crate::config::Cluster as Settings;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -33,7 +33,7 @@ pub struct Cluster {
     pub name: String,
     /// Asks it.
     pub client: Client,
-    breaker: Breaker,
+    breaker: CircuitBreaker,
     /// When it last failed to answer about a revocation.
     silent_at: Mutex<Option<Instant>>,
 }
@@ -90,7 +90,7 @@ impl Clusters {
                 Cluster {
                     name: name.clone(),
                     client,
-                    breaker: Breaker::default(),
+                    breaker: CircuitBreaker::default(),
                     silent_at: Mutex::default(),
                 },
                 *weight,

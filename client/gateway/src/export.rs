@@ -36,7 +36,7 @@ const COLUMNS: [&str; 13] = [
 
 /// What was exported.
 #[derive(Debug, Default, Serialize)]
-pub struct Exported {
+pub struct ExportSummary {
     /// Mails.
     pub mails: u64,
     /// Their certificates, proofs and openings.
@@ -57,7 +57,7 @@ pub async fn export(
     filter: &MailFilter,
     has_content: bool,
     directory: &Path,
-) -> anyhow::Result<Exported> {
+) -> anyhow::Result<ExportSummary> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -74,7 +74,7 @@ pub async fn export(
     file.write_all("\u{feff}".as_bytes())?;
     let mut index = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(file);
     index.write_record(COLUMNS)?;
-    let (mut exported, mut after) = (Exported::default(), None);
+    let (mut exported, mut after) = (ExportSummary::default(), None);
     loop {
         let mails = gateway.store.mails_of(owner, filter, after, PAGE).await?;
         let Some(last) = mails.last() else { break };

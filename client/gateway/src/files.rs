@@ -8,8 +8,8 @@
 
 mod bucket;
 mod content;
+mod directory;
 mod encrypted;
-mod folder;
 #[cfg(test)]
 mod tests;
 
@@ -21,8 +21,8 @@ use tokio::task::spawn_blocking;
 
 use bucket::{Bucket, Keys};
 pub use content::Content;
+use directory::LocalDirectory;
 pub use encrypted::EncryptedFiles;
-use folder::Folder;
 
 /// The longest part of a name between slashes, in bytes: file systems take 255.
 const MAX_PART: usize = 200;
@@ -33,7 +33,7 @@ pub struct Files(Arc<Place>);
 
 #[derive(Debug)]
 enum Place {
-    Folder(Folder),
+    Folder(LocalDirectory),
     Bucket(Box<Bucket>),
 }
 
@@ -52,13 +52,13 @@ impl Files {
             return Ok(Self(Arc::new(Place::Bucket(Box::new(bucket)))));
         }
         let path = place.into();
-        let folder = spawn_blocking(move || Folder::open(path)).await??;
+        let folder = spawn_blocking(move || LocalDirectory::open(path)).await??;
         Ok(Self(Arc::new(Place::Folder(folder))))
     }
 
     /// A directory that is only read, and so need not be writable.
     pub(crate) fn read_only(directory: &std::path::Path) -> Self {
-        Self(Arc::new(Place::Folder(Folder(directory.to_owned()))))
+        Self(Arc::new(Place::Folder(LocalDirectory(directory.to_owned()))))
     }
 
     /// Stores a file under this name, synced, whole or not at all. One that is there is replaced.

@@ -18,7 +18,7 @@
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`authority`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
+//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`ca`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | what depends on nothing of the above |
@@ -31,10 +31,10 @@
 //!   first notification, unless her domain has opted in.
 
 pub mod api;
-pub mod authority;
 pub mod backup;
 pub mod brand;
 mod breaker;
+pub mod ca;
 pub mod cards;
 pub mod certify;
 pub mod check;
@@ -49,8 +49,8 @@ pub mod files;
 pub mod gateway;
 pub mod i18n;
 pub mod init;
-mod internet;
 pub mod lmtp;
+mod localhost;
 mod message;
 pub mod metrics;
 mod mime;
@@ -59,15 +59,14 @@ pub mod monitor;
 pub mod oidc;
 pub mod pickup;
 pub mod queue;
-mod recent;
 pub mod run;
 pub mod seal;
 pub mod sms;
 pub mod smtp;
+mod ssrf;
 pub mod store;
 #[cfg(test)]
 mod testing;
-mod this_machine;
 pub mod vault;
 pub mod webhooks;
 pub mod well_known;

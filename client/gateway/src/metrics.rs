@@ -16,7 +16,7 @@ pub(crate) const TASKS: [&str; 7] = ["deliver", "post", "remind", "follow", "wit
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PickUp {
+pub enum PickupEvent {
     /// Looked at who writes.
     Seen,
     /// Accepted.
@@ -25,7 +25,7 @@ pub enum PickUp {
     Refused,
 }
 
-impl PickUp {
+impl PickupEvent {
     pub(crate) const ALL: [Self; 3] = [Self::Seen, Self::Accepted, Self::Refused];
 
     const fn name(self) -> &'static str {
@@ -54,7 +54,7 @@ pub fn cluster_answered(took: Duration) {
 }
 
 /// A recipient has done this.
-pub fn picked_up(event: PickUp) {
+pub fn picked_up(event: PickupEvent) {
     pickups(event).increment(1);
 }
 
@@ -116,7 +116,7 @@ fn failures(task: &'static str) -> ::metrics::Counter {
     counter!("fairpost_gateway_task_failures_total", "task" => task)
 }
 
-fn pickups(event: PickUp) -> ::metrics::Counter {
+fn pickups(event: PickupEvent) -> ::metrics::Counter {
     counter!("fairpost_gateway_pickups_total", "event" => event.name())
 }
 
@@ -189,7 +189,7 @@ fn describe() {
     );
     ANSWERS.into_iter().for_each(|code| answers(code).increment(0));
     TASKS.into_iter().for_each(|task| failures(task).increment(0));
-    PickUp::ALL.into_iter().for_each(|event| pickups(event).increment(0));
+    PickupEvent::ALL.into_iter().for_each(|event| pickups(event).increment(0));
     counter!("fairpost_gateway_relay_refusals_total").increment(0);
     ["sent", "bounced", "wrong"].into_iter().for_each(|event| codes(event).increment(0));
     [true, false].into_iter().for_each(|is_taken| {

@@ -26,7 +26,7 @@ const GRACE: Duration = Duration::from_secs(20);
 
 /// A part that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum Component {
     /// Takes customers' mails from Postfix, and bounces.
     Submission,
     /// Takes incoming mails from Postfix.
@@ -41,7 +41,7 @@ pub enum Part {
     Metrics,
 }
 
-impl Part {
+impl Component {
     /// All of them.
     pub const ALL: [Self; 6] =
         [Self::Submission, Self::Inbound, Self::Pickup, Self::Directory, Self::Api, Self::Metrics];
@@ -96,7 +96,7 @@ impl Part {
 /// What can't be opened, which port can't be had, or which part ended by itself.
 pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let mut listening = Vec::new();
-    for part in Part::ALL {
+    for part in Component::ALL {
         if let Some(address) = part.address(&config) {
             listening.push((part, part.listen(address).await?));
         }

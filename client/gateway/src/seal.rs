@@ -4,13 +4,13 @@ use anyhow::{Context as _, bail};
 use fairpost::pades::{Key, Sealer};
 use fairpost::{Timestamp, armor, secret_file};
 
-use crate::breaker::Breaker;
+use crate::breaker::CircuitBreaker;
 use crate::{config, metrics};
 
 /// Seals PDF files.
 pub struct Seal {
     sealer: Sealer,
-    breaker: Breaker,
+    breaker: CircuitBreaker,
 }
 
 impl Seal {
@@ -37,7 +37,7 @@ impl Seal {
         if let Some(url) = &settings.timestamp_url {
             sealer = sealer.with_timestamps(url).context("timestamp_url")?;
         }
-        Ok(Self { sealer, breaker: Breaker::default() })
+        Ok(Self { sealer, breaker: CircuitBreaker::default() })
     }
 
     pub(crate) async fn apply(&self, pdf: Vec<u8>) -> anyhow::Result<Vec<u8>> {

@@ -11,7 +11,7 @@ use age::secrecy::ExposeSecret as _;
 use fairpost::{Address, Identity, Trust, ca, trust};
 use fairpost_proto::chain::Anchor;
 use fairpost_proto::threshold::{self, KeyShare, Message, Token};
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use sqlx::any::install_default_drivers;
 use sqlx::{AnyConnection, Connection as _};
 
@@ -112,7 +112,7 @@ fn cluster(authority: Vec<u8>) -> (Trust, Vec<KeyShare>) {
         address: format!("127.0.0.1:{number}"),
         identity: Identity::generate(Address::parse("n@example.org").unwrap()).verifying_key(),
     });
-    let constitution = Constitution {
+    let constitution = ClusterConfig {
         members: members.collect(),
         faults: 1,
         commitment,

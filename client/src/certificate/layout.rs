@@ -29,7 +29,7 @@ const QR_SIDE: f32 = 78.0;
 
 /// How something looks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ink {
+pub(super) enum TextStyle {
     Text,
     Faint,
     /// In the verdict's colour.
@@ -37,7 +37,7 @@ pub(super) enum Ink {
 }
 
 /// Something that is drawn, at the baseline of a text or the top of a picture.
-pub(super) struct Mark {
+pub(super) struct DrawItem {
     pub(super) page: usize,
     pub(super) x: f32,
     pub(super) y: f32,
@@ -45,32 +45,32 @@ pub(super) struct Mark {
 }
 
 pub(super) enum Shape {
-    Line { text: String, size: f32, is_bold: bool, ink: Ink },
+    Line { text: String, size: f32, is_bold: bool, ink: TextStyle },
     Image { image: Image, width: f32, height: f32 },
     QrCode { code: QrCode, side: f32 },
 }
 
 /// Consecutive entries of [`Layout::marks`].
-pub(super) type Marks = Range<usize>;
+pub(super) type DrawRange = Range<usize>;
 
 /// What marks are, for screen readers.
 pub(super) enum Part {
-    Title(Marks),
-    Heading(Marks),
-    Paragraph(Marks),
-    Code(Marks),
+    Title(DrawRange),
+    Heading(DrawRange),
+    Paragraph(DrawRange),
+    Code(DrawRange),
     /// With its alternative text.
-    Figure(Marks, String),
+    Figure(DrawRange, String),
     /// Names and values.
-    Table(Vec<(Marks, Marks)>),
+    Table(Vec<(DrawRange, DrawRange)>),
     /// Signs and texts.
-    List(Vec<(Marks, Marks)>),
+    List(Vec<(DrawRange, DrawRange)>),
 }
 
 /// All pages, with everything in its place.
 #[derive(Default)]
 pub(super) struct Layout {
-    pub(super) marks: Vec<Mark>,
+    pub(super) marks: Vec<DrawItem>,
     pub(super) parts: Vec<Part>,
     /// From where to where the verdict stands on the first page.
     pub(super) verdict: (f32, f32),
@@ -98,16 +98,16 @@ pub(super) fn lay_out(blocks: &[Block], fonts: &Fonts) -> Layout {
 struct Style {
     size: f32,
     is_bold: bool,
-    ink: Ink,
+    ink: TextStyle,
     most: usize,
 }
 
-const TITLE: Style = Style { size: 10.5, is_bold: false, ink: Ink::Faint, most: 2 };
-const VERDICT: Style = Style { size: 25.0, is_bold: true, ink: Ink::Verdict, most: 2 };
-const LEAD: Style = Style { size: 12.5, is_bold: false, ink: Ink::Text, most: 2 * MOST };
-const HEADING: Style = Style { size: 11.0, is_bold: true, ink: Ink::Text, most: 2 };
-const BODY: Style = Style { size: 9.5, is_bold: false, ink: Ink::Text, most: MOST };
-const NAME: Style = Style { ink: Ink::Faint, ..BODY };
+const TITLE: Style = Style { size: 10.5, is_bold: false, ink: TextStyle::Faint, most: 2 };
+const VERDICT: Style = Style { size: 25.0, is_bold: true, ink: TextStyle::Verdict, most: 2 };
+const LEAD: Style = Style { size: 12.5, is_bold: false, ink: TextStyle::Text, most: 2 * MOST };
+const HEADING: Style = Style { size: 11.0, is_bold: true, ink: TextStyle::Text, most: 2 };
+const BODY: Style = Style { size: 9.5, is_bold: false, ink: TextStyle::Text, most: MOST };
+const NAME: Style = Style { ink: TextStyle::Faint, ..BODY };
 const TIME: Style = Style { size: 8.5, ..NAME };
 const CODE: Style = Style { is_bold: true, ..BODY };
 
@@ -170,12 +170,12 @@ impl<'f> Pen<'f> {
         }
     }
 
-    fn place(&mut self, x: f32, y: f32, shape: Shape) -> Marks {
-        self.layout.marks.push(Mark { page: self.layout.last_page, x, y, shape });
+    fn place(&mut self, x: f32, y: f32, shape: Shape) -> DrawRange {
+        self.layout.marks.push(DrawItem { page: self.layout.last_page, x, y, shape });
         self.layout.marks.len() - 1..self.layout.marks.len()
     }
 
-    fn logo(&mut self, image: &Image) -> Marks {
+    fn logo(&mut self, image: &Image) -> DrawRange {
         let (width, height) = (image.size().0 as f32, image.size().1 as f32);
         let factor = (LOGO.0 / width).min(LOGO.1 / height);
         let (width, height) = (width * factor, height * factor);
@@ -220,7 +220,7 @@ impl<'f> Pen<'f> {
     }
 
     /// A text from `x` to the right margin, `above` it some room.
-    fn write(&mut self, text: &str, style: Style, x: f32, above: f32) -> Marks {
+    fn write(&mut self, text: &str, style: Style, x: f32, above: f32) -> DrawRange {
         let lines = self.wrap(text, style, self.right - x);
         self.y += above * self.scale;
         self.make_room(self.height(&lines, style));
@@ -228,7 +228,7 @@ impl<'f> Pen<'f> {
     }
 
     /// Two texts beside each other, the second from `x` on.
-    fn pair(&mut self, (name, style): (&str, Style), (value, x): (&str, f32)) -> (Marks, Marks) {
+    fn pair(&mut self, (name, style): (&str, Style), (value, x): (&str, f32)) -> (DrawRange, DrawRange) {
         let (name, value) =
             (self.wrap(name, style, x - 6.0 - MARGIN), self.wrap(value, BODY, self.right - x));
         self.y += 3.0 * self.scale;
@@ -251,7 +251,7 @@ impl<'f> Pen<'f> {
         lines.len() as f32 * style.size * self.scale * LEADING
     }
 
-    fn lines(&mut self, lines: Vec<String>, style: Style, x: f32) -> Marks {
+    fn lines(&mut self, lines: Vec<String>, style: Style, x: f32) -> DrawRange {
         let (first, size) = (self.layout.marks.len(), style.size * self.scale);
         for text in lines {
             self.place(x, self.y + size, Shape::Line { text, size, is_bold: style.is_bold, ink: style.ink });

@@ -22,7 +22,7 @@ use time::OffsetDateTime;
 
 use super::facts::{CBOR, Facts};
 use super::fonts::Fonts;
-use super::layout::{self, Ink, Layout, MARGIN, Mark, Marks, PAGE, Part, Shape};
+use super::layout::{self, DrawItem, DrawRange, Layout, MARGIN, PAGE, Part, Shape, TextStyle};
 use super::page::Page;
 use super::{Certificate, Error, Texts};
 use crate::text::printable;
@@ -124,7 +124,7 @@ fn date(time: Timestamp) -> DateTime {
 
 /// The document's structure for screen readers. `identifiers` has one entry for each mark.
 fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
-    let group = |tag: TagKind, marks: &Marks| {
+    let group = |tag: TagKind, marks: &DrawRange| {
         let mut group = TagGroup::new(tag);
         identifiers
             .get(marks.clone())
@@ -133,7 +133,7 @@ fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
             .for_each(|identifier| group.push(*identifier));
         group
     };
-    let heading = |level: NonZeroU16, marks: &Marks| {
+    let heading = |level: NonZeroU16, marks: &DrawRange| {
         let lines =
             layout.marks.get(marks.clone()).unwrap_or_default().iter().map(|mark| match &mark.shape {
                 Shape::Line { text, .. } => text.as_str(),
@@ -141,7 +141,7 @@ fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
             });
         group(Tag::Hn(level, Some(lines.collect())).into(), marks)
     };
-    let pairs = |outer: TagKind, [row, first, second]: [TagKind; 3], pairs: &[(Marks, Marks)]| {
+    let pairs = |outer: TagKind, [row, first, second]: [TagKind; 3], pairs: &[(DrawRange, DrawRange)]| {
         let mut outer = TagGroup::new(outer);
         for pair in pairs {
             let mut row = TagGroup::new(row.clone());
@@ -190,7 +190,10 @@ impl Canvas<'_> {
             self.fill([[0.0, 0.0, PAGE.0, 12.0]], color);
         }
         if page == 0 {
-            self.fill([[MARGIN, layout.verdict.0, MARGIN + 4.0, layout.verdict.1]], self.color(Ink::Verdict));
+            self.fill(
+                [[MARGIN, layout.verdict.0, MARGIN + 4.0, layout.verdict.1]],
+                self.color(TextStyle::Verdict),
+            );
         }
         let tints = layout.tints.iter().filter(|tint| tint.0 == page);
         self.fill(tints.map(|&(_, top, bottom)| [MARGIN - 8.0, top, PAGE.0 - MARGIN + 8.0, bottom]), TINT);
@@ -200,12 +203,12 @@ impl Canvas<'_> {
     fn footer(&mut self, text: &str) {
         self.surface.start_tagged(ContentTag::Artifact(ArtifactType::Footer));
         for line in self.fonts.regular.wrap(text, 8.0, PAGE.0 - 2.0 * MARGIN, 1) {
-            self.text(Point::from_xy(MARGIN, PAGE.1 - 30.0), &line, 8.0, false, Ink::Faint);
+            self.text(Point::from_xy(MARGIN, PAGE.1 - 30.0), &line, 8.0, false, TextStyle::Faint);
         }
         self.surface.end_tagged();
     }
 
-    fn draw(&mut self, mark: &Mark) -> Identifier {
+    fn draw(&mut self, mark: &DrawItem) -> Identifier {
         let is_text = matches!(mark.shape, Shape::Line { .. });
         let tag = if is_text { ContentTag::Span(SpanTag::empty()) } else { ContentTag::Other };
         let identifier = self.surface.start_tagged(tag);
@@ -234,7 +237,7 @@ impl Canvas<'_> {
         identifier
     }
 
-    fn text(&mut self, start: Point, text: &str, size: f32, is_bold: bool, ink: Ink) {
+    fn text(&mut self, start: Point, text: &str, size: f32, is_bold: bool, ink: TextStyle) {
         self.set_color(self.color(ink));
         let font = self.fonts.weight(is_bold).font.clone();
         self.surface.draw_text(start, font, size, text, false, TextDirection::LeftToRight);
@@ -260,13 +263,13 @@ impl Canvas<'_> {
             .set_fill(Some(Fill { paint: rgb::Color::new(red, green, blue).into(), ..Fill::default() }));
     }
 
-    const fn color(&self, ink: Ink) -> [u8; 3] {
+    const fn color(&self, ink: TextStyle) -> [u8; 3] {
         match (ink, self.verdict) {
-            (Ink::Text, _) => [0x1a; 3],
-            (Ink::Faint, _) => [0x59; 3],
-            (Ink::Verdict, Some(Verdict::Released)) => [0x14, 0x66, 0x3b],
-            (Ink::Verdict, Some(_)) => [0x8a, 0x3d, 0x0a],
-            (Ink::Verdict, None) => [0x1d, 0x4f, 0x91],
+            (TextStyle::Text, _) => [0x1a; 3],
+            (TextStyle::Faint, _) => [0x59; 3],
+            (TextStyle::Verdict, Some(Verdict::Released)) => [0x14, 0x66, 0x3b],
+            (TextStyle::Verdict, Some(_)) => [0x8a, 0x3d, 0x0a],
+            (TextStyle::Verdict, None) => [0x1d, 0x4f, 0x91],
         }
     }
 }

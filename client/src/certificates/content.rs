@@ -67,7 +67,7 @@ pub enum Content {
 
 /// What was found in a file.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct FileContents {
     pub(super) certificates: Vec<Vec<u8>>,
     pub(super) requests: Vec<Vec<u8>>,
     pub(super) revocation_lists: Vec<Vec<u8>>,
@@ -75,7 +75,7 @@ pub(super) struct Found {
     pub(super) others: Vec<Content>,
 }
 
-impl Found {
+impl FileContents {
     /// Whether there is nothing that is known here.
     pub(super) const fn is_empty(&self) -> bool {
         self.certificates.is_empty() && self.requests.is_empty() && self.others.is_empty()

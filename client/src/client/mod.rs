@@ -10,8 +10,8 @@
 //! grow or after as long as they tell, until [`Options::deadline`]. [`Client::watch`] waits for a verdict (`watch`).
 //!
 //! Beside that, when no proven answer comes in twice the time after which the next node is asked, or a node is silent, can't
-//! get on or lies, all are asked for their shares, and the token is made here (`collect`, `shares`). Then the nodes get it as well
-//! (`hand_in`). Questions for what stands already go to all nodes at once from then on: one that is left may have the answer.
+//! get on or lies, all are asked for their shares, and the token is made here (`collect_shares`, `shares`). Then the nodes get it as well
+//! (`publish_token`). Questions for what stands already go to all nodes at once from then on: one that is left may have the answer.
 //!
 //! A client that nodes turn away as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
 //! Receipts near their deadline are exempt.
@@ -21,7 +21,7 @@
 //! token was made of can't all be among the others ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of
 //! `3f + 1`). With fewer it is not known, and an error.
 //!
-//! The members are those of the cluster's newest view, whichever of its trust files the client was given (`follow`).
+//! The members are those of the cluster's newest view, whichever of its trust files the client was given (`view_refresh`).
 //!
 //! # Relies on
 //!
@@ -29,7 +29,7 @@
 //!
 //! # Guarantees
 //!
-//! - Every verdict comes with a token of the cluster's key for this exchange and this verdict (`answer::outcome`; test
+//! - Every verdict comes with a token of the cluster's key for this exchange and this verdict (`response::outcome`; test
 //!   `a_node_with_a_wrong_token_is_not_believed`).
 //! - A sender gets what proves a verdict from any one node that has it, whatever others deny (test
 //!   `one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_others_deny`); and either party from `q` nodes that
@@ -43,20 +43,20 @@
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, however many: they take nothing from the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).
 
-mod answer;
-mod ask;
-mod collect;
+mod call;
+mod collect_shares;
 mod error;
-mod follow;
-mod hand_in;
+mod nodes;
 mod post;
+mod publish_token;
 mod reason;
+mod response;
 mod revocation;
-mod roster;
 mod schedule;
 mod shares;
 mod tally;
 mod throttle;
+mod view_refresh;
 mod watch;
 
 use std::io;
@@ -74,20 +74,23 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::Report;
 
 #[doc(hidden)]
-pub use ask::retry_delay;
+pub use call::retry_delay;
 pub use error::{Error, Failure, Fault, Fraud, Party, Rejection};
-pub(crate) use follow::FRESH;
 pub use reason::Reason;
 pub use revocation::Revoked;
+pub(crate) use view_refresh::FRESH;
 pub use watch::{Event, Watch};
 
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 use crate::spool::Spool;
-use answer::Judged;
-use follow::Newest;
-use roster::Roster;
-use tally::Tally;
+use nodes::NodeList;
+use response::CheckedResponse;
+use tally::ResponseTally;
+use view_refresh::LatestView;
+
+/// The preferred name of [`Opening`].
+pub type OpenOutcome = Opening;
 
 /// The longest time in [`Options`] that counts: any clock can count it.
 const LONGEST: Duration = Duration::from_secs(365 * 86_400);
@@ -182,9 +185,9 @@ pub enum Disclosure {
 #[derive(Clone)]
 pub struct Client {
     trust: Arc<Trust>,
-    newest: Arc<Newest>,
+    newest: Arc<LatestView>,
     options: Options,
-    roster: Arc<Roster>,
+    roster: Arc<NodeList>,
 }
 
 impl Client {
@@ -195,9 +198,9 @@ impl Client {
     /// [`Error::Address`] if the view has an address that is none.
     pub fn new(trust: Trust, options: Options) -> Result<Self, Error> {
         let options = options.bounded();
-        let roster = Arc::new(Roster::new(trust.view(), options)?);
+        let roster = Arc::new(NodeList::new(trust.view(), options)?);
         let trust = Arc::new(trust);
-        let newest = Arc::new(Newest::new(Arc::clone(&trust), Arc::clone(&roster)));
+        let newest = Arc::new(LatestView::new(Arc::clone(&trust), Arc::clone(&roster)));
         Ok(Self { trust, newest, options, roster })
     }
 
@@ -297,9 +300,9 @@ impl Client {
     pub async fn status(&self, identity: &Identity, mail: &SealedMail) -> Result<Option<Outcome>, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Either)?;
-        let call: ask::Call<_> = |mut node, request| Box::pin(async move { node.get_status(request).await });
+        let call: call::Call<_> = |mut node, request| Box::pin(async move { node.get_status(request).await });
         let asker = identity.key_id();
-        let judge = |trust: &Trust, given| answer::outcome(trust, asker, mail.nro(), crate::now(), given);
+        let judge = |trust: &Trust, given| response::outcome(trust, asker, mail.nro(), crate::now(), given);
         self.ask(Method::Status, identity, mail, None, call, judge).await
     }
 
@@ -350,18 +353,18 @@ impl Client {
             _ => Ok(None),
         };
         let disclosed = lock.as_ref().ok().and_then(Option::as_ref);
-        let call: ask::Call<_> = |mut node, request| Box::pin(async move { node.get_proof(request).await });
-        let judged = |trust: &Trust, given| answer::proof(trust, mail.exchange(), claim, disclosed, given);
+        let call: call::Call<_> = |mut node, request| Box::pin(async move { node.get_proof(request).await });
+        let judged = |trust: &Trust, given| response::proof(trust, mail.exchange(), claim, disclosed, given);
         let judge = |trust: &Trust, given| {
-            let is_beyond = follow::is_beyond(trust, &given);
-            if is_beyond { Ok(None) } else { judged(trust, given).map(Some) }.map(Judged::Proven)
+            let is_beyond = view_refresh::is_beyond(trust, &given);
+            if is_beyond { Ok(None) } else { judged(trust, given).map(Some) }.map(CheckedResponse::Proven)
         };
         let proven = self.ask(Method::Proof, identity, mail, None, call, judge).await?;
         let proven = match proven.ok_or(Error::Undecided)? {
             Some(proven) => proven,
             None => {
                 self.refresh().await;
-                let judge = |trust: &Trust, given| judged(trust, given).map(Judged::Proven);
+                let judge = |trust: &Trust, given| judged(trust, given).map(CheckedResponse::Proven);
                 let proven = self.ask(Method::Proof, identity, mail, None, call, judge).await?;
                 proven.ok_or(Error::Undecided)?
             }
@@ -382,8 +385,8 @@ impl Client {
         self.trust.view().quorum().f()
     }
 
-    fn tally(&self) -> Tally {
-        Tally::new(self.trust.view().quorum())
+    fn tally(&self) -> ResponseTally {
+        ResponseTally::new(self.trust.view().quorum())
     }
 
     /// The node at `place` gave an answer that does not prove itself.
@@ -411,15 +414,15 @@ impl Client {
         mail: &SealedMail,
         evidence: Vec<u8>,
     ) -> Result<Outcome, Error> {
-        let call: ask::Call<_> = match method {
+        let call: call::Call<_> = match method {
             Method::Withdraw => |mut node, request| Box::pin(async move { node.withdraw(request).await }),
             Method::Refuse => |mut node, request| Box::pin(async move { node.refuse(request).await }),
             _ => |mut node, request| Box::pin(async move { node.redeem(request).await }),
         };
         let asker = identity.key_id();
         let judge =
-            |trust: &Trust, given| match answer::outcome(trust, asker, mail.nro(), crate::now(), given)? {
-                Judged::Undecided => Err("it says undecided, and should have decided".to_owned()),
+            |trust: &Trust, given| match response::outcome(trust, asker, mail.nro(), crate::now(), given)? {
+                CheckedResponse::Undecided => Err("it says undecided, and should have decided".to_owned()),
                 proven => Ok(proven),
             };
         match self.ask(method, identity, mail, Some(&evidence), call, judge).await {

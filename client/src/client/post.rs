@@ -16,9 +16,9 @@ use fairpost_proto::request::Method;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::ask::{self, FIRST_PAUSE, LONGEST_PAUSE};
+use super::call::{self, FIRST_PAUSE, LONGEST_PAUSE};
 use super::error::{Error, Fault, Party};
-use super::tally::{Believed, Said};
+use super::tally::{AgreedResponse, UnprovenResponse};
 use super::{Client, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -79,14 +79,14 @@ impl Client {
                         Err(lie) => {
                             self.lied(place, &lie.to_string());
                             let lie = format!("its confirmation does not hold: {lie}");
-                            (Said::Failed(Fault::Lied, lie), LONGEST_PAUSE)
+                            (UnprovenResponse::Failed(Fault::Lied, lie), LONGEST_PAUSE)
                         }
                     }
                 }
-                Ok(Err(status)) => (ask::interpret(&status), ask::retry_delay(&status).max(FIRST_PAUSE)),
-                Err(limit) => (ask::silent(limit), FIRST_PAUSE),
+                Ok(Err(status)) => (call::interpret(&status), call::retry_delay(&status).max(FIRST_PAUSE)),
+                Err(limit) => (call::silent(limit), FIRST_PAUSE),
             };
-            if let Some(Believed::Rejected(code, reason)) = tally.hear(place, said) {
+            if let Some(AgreedResponse::Rejected(code, reason)) = tally.hear(place, said) {
                 return Err(Error::rejected(code, reason, identity, mail.terms()));
             }
             asking.push(ask(place, pause));

@@ -12,7 +12,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout};
 
-use super::{Client, Error, FRESH, Reason, Rejection, ask};
+use super::{Client, Error, FRESH, Reason, Rejection, call};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
@@ -91,8 +91,8 @@ impl Client {
                     Some(revoked) => times.push(revoked.recorded_millis),
                     None => denials += 1,
                 },
-                Ok(Err(status)) => _ = tally.hear(place, ask::interpret(&status)),
-                Err(_elapsed) => _ = tally.hear(place, ask::silent(limit)),
+                Ok(Err(status)) => _ = tally.hear(place, call::interpret(&status)),
+                Err(_elapsed) => _ = tally.hear(place, call::silent(limit)),
             }
             let is_agreed = |time: &&u64| times.iter().filter(|other| other == time).count() > self.faults();
             if let Some(millis) = times.iter().find(is_agreed) {

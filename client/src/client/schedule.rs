@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::ask::{FIRST_PAUSE, LONGEST_PAUSE};
+use super::call::{FIRST_PAUSE, LONGEST_PAUSE};
 
 /// The nodes as one call sees them.
 pub(super) struct Schedule {

@@ -23,15 +23,15 @@ use fairpost_proto::threshold::{self, Message, Share, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Certificate;
 
-use super::answer;
+use super::response;
 
 /// An answer that nodes give with a token, and that a token and what it rests on make as well.
-pub(super) trait Combined {
+pub(super) trait FromShares {
     /// The answer.
     fn of(parts: ShareParts, token: &Token) -> Self;
 }
 
-impl Combined for v1::Outcome {
+impl FromShares for v1::Outcome {
     fn of(parts: ShareParts, token: &Token) -> Self {
         Self {
             state: parts.state,
@@ -42,7 +42,7 @@ impl Combined for v1::Outcome {
     }
 }
 
-impl Combined for ProofParts {
+impl FromShares for ProofParts {
     fn of(ShareParts { state, nro, evidence, certificate, .. }: ShareParts, token: &Token) -> Self {
         Self { state, nro, evidence, certificate, token: token.to_bytes().to_vec() }
     }
@@ -56,7 +56,7 @@ pub(super) struct Shares {
 }
 
 /// A token, and what it rests on.
-pub(super) type Made = (ShareParts, Token);
+pub(super) type CombinedToken = (ShareParts, Token);
 
 /// What shares rest on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl Shares {
     }
 
     /// The token and what it rests on, if there are shares for it; and the places whose shares are wrong, with how.
-    pub(super) fn combine(&mut self) -> (Option<Made>, Vec<(usize, String)>) {
+    pub(super) fn combine(&mut self) -> (Option<CombinedToken>, Vec<(usize, String)>) {
         let mut liars = Vec::new();
         let mut sets = std::mem::take(&mut self.sets);
         let mut made = None;
@@ -135,7 +135,7 @@ impl Shares {
     }
 
     fn check(&self, given: &ShareParts) -> Result<(Ground, Share), String> {
-        let verdict = answer::verdict(given.state())?;
+        let verdict = response::verdict(given.state())?;
         let certificate = Certificate::parse(&given.certificate).map_err(|error| error.to_string())?;
         let leaf = *certificate.leaf();
         if leaf.exchange != self.exchange {

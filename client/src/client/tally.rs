@@ -10,7 +10,7 @@ use super::reason::Reason;
 
 /// What a node said.
 #[derive(Clone, Debug)]
-pub(super) enum Said {
+pub(super) enum UnprovenResponse {
     Undecided,
     Rejected(Rejection),
     Failed(Fault, String),
@@ -18,24 +18,24 @@ pub(super) enum Said {
 
 /// What can be believed although it does not prove itself.
 #[derive(Debug)]
-pub(super) enum Believed {
+pub(super) enum AgreedResponse {
     Undecided,
     /// So far the nodes agree. Their messages may differ, and any one be a liar's.
     Rejected(Code, Reason),
 }
 
 /// The last word of each node.
-pub(super) struct Tally {
+pub(super) struct ResponseTally {
     /// One more than may be compromised: so many can't all be lying when they reject something.
     enough: usize,
     /// So many that those who hold a verdict, if there is one, can't all be among the others ([`Quorum::denials`]).
     denials: usize,
-    said: BTreeMap<usize, Said>,
+    said: BTreeMap<usize, UnprovenResponse>,
     /// The nodes that may have got what was sent.
     sent: BTreeSet<usize>,
 }
 
-impl Tally {
+impl ResponseTally {
     pub(super) const fn new(quorum: Quorum) -> Self {
         Self {
             enough: quorum.f() + 1,
@@ -46,14 +46,14 @@ impl Tally {
     }
 
     /// Takes down what the node at `place` said; says what can be believed now.
-    pub(super) fn hear(&mut self, place: usize, said: Said) -> Option<Believed> {
+    pub(super) fn hear(&mut self, place: usize, said: UnprovenResponse) -> Option<AgreedResponse> {
         let heard = said.clone();
         self.said.insert(place, said);
         let count = self.said.values().filter(|other| agree(other, &heard)).count();
         match heard {
-            Said::Undecided if count >= self.denials => Some(Believed::Undecided),
-            Said::Rejected(Rejection { code, reason, .. }) if count >= self.needed(&reason) => {
-                Some(Believed::Rejected(code, reason))
+            UnprovenResponse::Undecided if count >= self.denials => Some(AgreedResponse::Undecided),
+            UnprovenResponse::Rejected(Rejection { code, reason, .. }) if count >= self.needed(&reason) => {
+                Some(AgreedResponse::Rejected(code, reason))
             }
             _ => None,
         }
@@ -65,7 +65,7 @@ impl Tally {
     }
 
     /// Time ran out while the node at `place` was asked. What it said before stands; if that is nothing, this does.
-    pub(super) fn cut_off(&mut self, place: usize, said: Said) {
+    pub(super) fn cut_off(&mut self, place: usize, said: UnprovenResponse) {
         self.said.entry(place).or_insert(said);
     }
 
@@ -80,13 +80,14 @@ impl Tally {
 
     /// The places of the nodes that were silent.
     pub(super) fn silent(&self) -> Vec<usize> {
-        let silent = |said: &Said| matches!(said, Said::Failed(Fault::Silent, _));
+        let silent = |said: &UnprovenResponse| matches!(said, UnprovenResponse::Failed(Fault::Silent, _));
         self.said.iter().filter(|(_, said)| silent(said)).map(|(place, _)| *place).collect()
     }
 
     /// The error when time has run out. `names` are the nodes' in the order of their places.
     pub(super) fn give_up(self, names: &[&str]) -> Error {
-        let (needed, undecided) = (self.denials, |said: &&Said| matches!(said, Said::Undecided));
+        let (needed, undecided) =
+            (self.denials, |said: &&UnprovenResponse| matches!(said, UnprovenResponse::Undecided));
         let found = self.said.values().filter(undecided).count();
         let failures: Vec<Failure> = self
             .said
@@ -94,14 +95,14 @@ impl Tally {
             .map(|(place, said)| {
                 let node = names.get(place).map_or_else(|| place.to_string(), |name| (*name).to_owned());
                 let (fault, message) = match said {
-                    Said::Undecided => (Fault::Undecided, "says undecided".to_owned()),
-                    Said::Rejected(rejection) => {
+                    UnprovenResponse::Undecided => (Fault::Undecided, "says undecided".to_owned()),
+                    UnprovenResponse::Rejected(rejection) => {
                         (Fault::Rejected, format!("rejects it, and too few others do: {rejection}"))
                     }
-                    Said::Failed(Fault::Unreachable, message) if self.sent.contains(&place) => {
+                    UnprovenResponse::Failed(Fault::Unreachable, message) if self.sent.contains(&place) => {
                         (Fault::Silent, format!("{message}; before that it was asked, and did not answer"))
                     }
-                    Said::Failed(fault, message) => (fault, message),
+                    UnprovenResponse::Failed(fault, message) => (fault, message),
                 };
                 Failure { node, fault, message }
             })
@@ -120,10 +121,12 @@ impl Tally {
 }
 
 /// Whether both say the same, but for the words.
-fn agree(a: &Said, b: &Said) -> bool {
+fn agree(a: &UnprovenResponse, b: &UnprovenResponse) -> bool {
     match (a, b) {
-        (Said::Undecided, Said::Undecided) => true,
-        (Said::Rejected(a), Said::Rejected(b)) => (a.code, &a.reason) == (b.code, &b.reason),
+        (UnprovenResponse::Undecided, UnprovenResponse::Undecided) => true,
+        (UnprovenResponse::Rejected(a), UnprovenResponse::Rejected(b)) => {
+            (a.code, &a.reason) == (b.code, &b.reason)
+        }
         _ => false,
     }
 }
@@ -132,13 +135,13 @@ fn agree(a: &Said, b: &Said) -> bool {
 mod tests {
     use super::*;
 
-    fn tally() -> Tally {
-        Tally::new(Quorum::new(4, 1).unwrap())
+    fn tally() -> ResponseTally {
+        ResponseTally::new(Quorum::new(4, 1).unwrap())
     }
 
-    fn rejected(reason: &str) -> Said {
+    fn rejected(reason: &str) -> UnprovenResponse {
         let message = "no".to_owned();
-        Said::Rejected(Rejection {
+        UnprovenResponse::Rejected(Rejection {
             code: Code::FailedPrecondition,
             reason: Reason::parse(reason.to_owned()),
             message,
@@ -151,7 +154,7 @@ mod tests {
         assert!(tally.hear(0, rejected("CLOCK")).is_none());
         assert!(tally.hear(0, rejected("CLOCK")).is_none(), "one node is one voice, however often it speaks");
         assert!(tally.hear(1, rejected("LIFETIME")).is_none());
-        assert!(matches!(tally.hear(2, rejected("CLOCK")), Some(Believed::Rejected(_, Reason::Clock))));
+        assert!(matches!(tally.hear(2, rejected("CLOCK")), Some(AgreedResponse::Rejected(_, Reason::Clock))));
     }
 
     #[test]
@@ -160,33 +163,39 @@ mod tests {
             let mut tally = tally();
             assert!(tally.hear(0, rejected(reason)).is_none());
             assert!(tally.hear(1, rejected(reason)).is_none(), "a liar, and an honest one that is behind");
-            assert!(matches!(tally.hear(2, rejected(reason)), Some(Believed::Rejected(..))), "{reason}");
+            assert!(
+                matches!(tally.hear(2, rejected(reason)), Some(AgreedResponse::Rejected(..))),
+                "{reason}"
+            );
         }
     }
 
     #[test]
     fn undecided_is_believed_when_no_holder_of_a_verdict_can_be_left_out() {
         let mut tally = tally();
-        assert!(tally.hear(3, Said::Undecided).is_none());
-        assert!(tally.hear(1, Said::Undecided).is_none(), "a liar, and an honest one that is behind");
-        assert!(matches!(tally.hear(0, Said::Undecided), Some(Believed::Undecided)));
+        assert!(tally.hear(3, UnprovenResponse::Undecided).is_none());
+        assert!(
+            tally.hear(1, UnprovenResponse::Undecided).is_none(),
+            "a liar, and an honest one that is behind"
+        );
+        assert!(matches!(tally.hear(0, UnprovenResponse::Undecided), Some(AgreedResponse::Undecided)));
     }
 
     #[test]
     fn who_takes_its_word_back_counts_no_more() {
         let mut tally = tally();
-        assert!(tally.hear(0, Said::Undecided).is_none());
-        assert!(tally.hear(0, Said::Failed(Fault::Silent, "silent".into())).is_none());
-        assert!(tally.hear(1, Said::Undecided).is_none());
-        assert!(tally.hear(2, Said::Undecided).is_none());
+        assert!(tally.hear(0, UnprovenResponse::Undecided).is_none());
+        assert!(tally.hear(0, UnprovenResponse::Failed(Fault::Silent, "silent".into())).is_none());
+        assert!(tally.hear(1, UnprovenResponse::Undecided).is_none());
+        assert!(tally.hear(2, UnprovenResponse::Undecided).is_none());
     }
 
     #[test]
     fn who_is_asked_again_when_time_runs_out_has_said_what_it_said() {
         let mut tally = tally();
-        tally.hear(0, Said::Undecided);
+        tally.hear(0, UnprovenResponse::Undecided);
         for place in [0, 1] {
-            tally.cut_off(place, Said::Failed(Fault::Silent, "silent".into()));
+            tally.cut_off(place, UnprovenResponse::Failed(Fault::Silent, "silent".into()));
         }
         assert_eq!(tally.silent(), [1]);
     }
@@ -195,15 +204,15 @@ mod tests {
     fn the_error_tells_nobody_there_from_no_quorum_and_from_liars() {
         let failed = |fault| {
             let mut tally = tally();
-            tally.hear(0, Said::Failed(Fault::Unreachable, "refused".into()));
-            tally.hear(1, Said::Failed(fault, "why".into()));
+            tally.hear(0, UnprovenResponse::Failed(Fault::Unreachable, "refused".into()));
+            tally.hear(1, UnprovenResponse::Failed(fault, "why".into()));
             tally.give_up(&["n1", "n2"])
         };
         assert!(matches!(failed(Fault::Silent), Error::NotReached { .. }));
         assert!(matches!(failed(Fault::Unavailable), Error::NoQuorum { .. }));
         assert!(matches!(failed(Fault::Lied), Error::NotBelieved { .. }));
         let mut tally = tally();
-        tally.hear(2, Said::Undecided);
+        tally.hear(2, UnprovenResponse::Undecided);
         assert!(matches!(tally.give_up(&["n1"]), Error::NotEnough { needed: 3, found: 1, .. }));
         assert_eq!(failed(Fault::Silent).to_string(), "no node could be reached: n1: refused; n2: why");
     }

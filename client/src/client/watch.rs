@@ -18,16 +18,16 @@
 //! also if no answer comes to one of these questions (test `where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again`).
 //!
 //! Honest nodes may have no token to give, since they do not reach each other. So when there has been no verdict for
-//! [`Options::second_opinion`], or a node lies, is silent or can't get on, all are asked for their shares (`collect`). Who
+//! [`Options::second_opinion`], or a node lies, is silent or can't get on, all are asked for their shares (`collect_shares`). Who
 //! knows no verdict is asked again after about `second_opinion`, then after twice and four times as long: a
 //! watch that lasts for days asks each node every two minutes. The first share that holds shows that there is a
 //! certificate: from then on the others are asked as a call asks them.
 //!
-//! When the cluster has a newer view, the watch starts over with its members (`follow`).
+//! When the cluster has a newer view, the watch starts over with its members (`view_refresh`).
 //!
 //! # Guarantees
 //!
-//! - A verdict is believed with its token only (`answer::outcome`), and is the last event.
+//! - A verdict is believed with its token only (`response::outcome`), and is the last event.
 //! - No node hides a verdict for longer than [`Options::second_opinion`] and [`Options::attempt`] together (test
 //!   `a_watched_node_that_lies_hides_nothing_for_long`), and none that stops for longer than [`Options::silence`].
 //! - Where `q` nodes hold the certificate, the verdict comes within four times [`Options::second_opinion`], whether or not any
@@ -52,14 +52,14 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Response, Status, Streaming};
 
-use super::answer::{self, Judged};
-use super::ask;
-use super::collect::{self, Collecting, Rest};
+use super::call;
+use super::collect_shares::{self, ShareBackoff, ShareCollector};
 use super::error::{Error, Fault};
-use super::follow::{self, POLL};
+use super::response::{self, CheckedResponse};
 use super::schedule::Schedule;
-use super::shares::Combined as _;
-use super::tally::{Believed, Said, Tally};
+use super::shares::FromShares as _;
+use super::tally::{AgreedResponse, ResponseTally, UnprovenResponse};
+use super::view_refresh::{self, POLL};
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -101,11 +101,11 @@ pub struct Watch<'w> {
     schedule: Schedule,
     /// Whether a node had no place for it, and none has been heard since.
     turned_away: bool,
-    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, Said>)>>,
+    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, UnprovenResponse>)>>,
     next_check: Instant,
     checked: usize,
-    shares: Collecting<'w>,
-    tally: Tally,
+    shares: ShareCollector<'w>,
+    tally: ResponseTally,
     /// Since when no node has said anything useful; later by all the time in which nobody waited for an event.
     alone: Instant,
     /// When somebody last stopped waiting.
@@ -219,8 +219,8 @@ impl Line {
 /// What [`Watch::next`] waits for.
 enum Happened {
     Word(usize, Word),
-    Checked(usize, Result<v1::Outcome, Said>),
-    Share(usize, collect::Given),
+    Checked(usize, Result<v1::Outcome, UnprovenResponse>),
+    Share(usize, collect_shares::ShareResponse),
     Superseded,
     Time,
 }
@@ -235,7 +235,7 @@ impl Client {
     /// could accept the sender's certificate, [`Error::Evidence`] comes from [`Watch::next`], which asks for one.
     pub fn watch<'w>(&'w self, identity: &'w Identity, mail: &'w SealedMail) -> Result<Watch<'w>, Error> {
         let is_checked = match self.check_mail_offline(mail) {
-            Err(error) if follow::depends_on_view(&error) => false,
+            Err(error) if view_refresh::depends_on_view(&error) => false,
             checked => checked.map(|()| true)?,
         };
         check_party(identity, mail, Party::Either)?;
@@ -261,7 +261,7 @@ impl Client {
             checks: FuturesUnordered::new(),
             next_check: now + quiet,
             checked: 0,
-            shares: Collecting::new(self, identity, mail, now + quiet).resting(Rest(quiet)),
+            shares: ShareCollector::new(self, identity, mail, now + quiet).resting(ShareBackoff(quiet)),
             tally: self.tally(),
             alone: now,
             left: now,
@@ -336,7 +336,7 @@ impl Watch<'_> {
                 let mut tally = mem::replace(&mut self.tally, self.client.tally());
                 if let Some(place) = self.line.place() {
                     let limits = &self.client.options;
-                    tally.cut_off(place, ask::silent(limits.attempt.min(limits.deadline)));
+                    tally.cut_off(place, call::silent(limits.attempt.min(limits.deadline)));
                 }
                 // From here on it may be dropped: then the caller has had no error, and gets it after as long again.
                 self.alone = Instant::now();
@@ -388,8 +388,8 @@ impl Watch<'_> {
             self.checks.push(Box::pin(async move {
                 let given = match timeout(limit, exchange.get_status(request)).await {
                     Ok(Ok(given)) => Ok(given.into_inner()),
-                    Ok(Err(status)) => Err(ask::interpret(&status)),
-                    Err(_elapsed) => Err(ask::silent(limit)),
+                    Ok(Err(status)) => Err(call::interpret(&status)),
+                    Err(_elapsed) => Err(call::silent(limit)),
                 };
                 (place, given)
             }));
@@ -430,9 +430,9 @@ impl Watch<'_> {
             // The node ends a stream that has lasted long enough, or it stops.
             Word::Ended => None,
             Word::Status(status) => {
-                told = ask::retry_delay(&status);
-                let said = ask::interpret(&status);
-                if let Said::Failed(Fault::Overloaded, message) = &said
+                told = call::retry_delay(&status);
+                let said = call::interpret(&status);
+                if let UnprovenResponse::Failed(Fault::Overloaded, message) = &said
                     && !mem::replace(&mut self.turned_away, true)
                 {
                     tracing::debug!(place, message, "a node takes no watch; others are asked for the status");
@@ -440,9 +440,9 @@ impl Watch<'_> {
                 }
                 Some(said)
             }
-            Word::Silent if self.line.is_heard() => Some(ask::silent(limits.silence)),
+            Word::Silent if self.line.is_heard() => Some(call::silent(limits.silence)),
             Word::Silent => {
-                let said = ask::silent(limits.attempt);
+                let said = call::silent(limits.attempt);
                 if let Line::Opening { until, late, .. } = &mut self.line
                     && !*late
                 {
@@ -469,28 +469,28 @@ impl Watch<'_> {
         if matches!(line, Line::Open { since, .. } if now.duration_since(since) >= GOOD) {
             self.schedule = self.client.one_at_a_time(now);
         }
-        self.schedule.failed(place, now, told, ask::share());
+        self.schedule.failed(place, now, told, call::share());
     }
 
     /// Whether an answer proves itself.
     fn judge(&mut self, place: usize, given: v1::Outcome) -> Result<Option<Event>, Error> {
         let client = self.client.clone();
         let asker = self.identity.key_id();
-        match answer::outcome(&client.trust, asker, self.mail.nro(), crate::now(), given) {
-            Ok(Judged::Proven(outcome)) => {
+        match response::outcome(&client.trust, asker, self.mail.nro(), crate::now(), given) {
+            Ok(CheckedResponse::Proven(outcome)) => {
                 client.roster.answered(place);
                 self.end();
                 Ok(Some(Event::Decided(outcome)))
             }
-            Ok(Judged::Undecided) => {
+            Ok(CheckedResponse::Undecided) => {
                 self.alone = Instant::now();
                 let tells = self.line.tells(place, self.alone);
                 if self.line.is_flood() {
                     self.hang_up(place, self.alone, Duration::ZERO);
                     let message = "says undecided without a pause".to_owned();
-                    return self.take(place, Said::Failed(Fault::Broken, message)).map(|()| None);
+                    return self.take(place, UnprovenResponse::Failed(Fault::Broken, message)).map(|()| None);
                 }
-                self.tally.hear(place, Said::Undecided);
+                self.tally.hear(place, UnprovenResponse::Undecided);
                 Ok(tells.then_some(Event::Undecided))
             }
             Err(lie) => {
@@ -499,23 +499,23 @@ impl Watch<'_> {
                     self.hang_up(place, Instant::now(), Duration::ZERO);
                 }
                 let message = format!("its answer does not prove itself: {lie}");
-                self.take(place, Said::Failed(Fault::Lied, message)).map(|()| None)
+                self.take(place, UnprovenResponse::Failed(Fault::Lied, message)).map(|()| None)
             }
         }
     }
 
     /// Makes the token if a share is enough for it, with those that came before.
-    fn combine(&mut self, place: usize, given: collect::Given) {
+    fn combine(&mut self, place: usize, given: collect_shares::ShareResponse) {
         let Some((parts, token)) = self.shares.take(place, given) else { return };
         let handing = self.client.hand_in(self.mail.exchange(), parts.state, &token);
         let (trust, asker, given) =
             (&self.client.trust, self.identity.key_id(), v1::Outcome::of(parts, &token));
-        match answer::outcome(trust, asker, self.mail.nro(), crate::now(), given) {
-            Ok(Judged::Proven(outcome)) => {
+        match response::outcome(trust, asker, self.mail.nro(), crate::now(), given) {
+            Ok(CheckedResponse::Proven(outcome)) => {
                 self.end();
                 self.made = Some((handing, outcome));
             }
-            Ok(Judged::Undecided) => {}
+            Ok(CheckedResponse::Undecided) => {}
             Err(lie) => tracing::warn!(lie, "a quorum's shares make an answer that does not prove itself"),
         }
     }
@@ -529,8 +529,8 @@ impl Watch<'_> {
     }
 
     /// Takes down what does not prove itself.
-    fn take(&mut self, place: usize, said: Said) -> Result<(), Error> {
-        if let Said::Failed(fault, _) = &said {
+    fn take(&mut self, place: usize, said: UnprovenResponse) -> Result<(), Error> {
+        if let UnprovenResponse::Failed(fault, _) = &said {
             if *fault != Fault::Lied {
                 self.client.roster.failed(place);
             }
@@ -539,7 +539,7 @@ impl Watch<'_> {
             }
         }
         match self.tally.hear(place, said) {
-            Some(Believed::Rejected(code, reason)) => {
+            Some(AgreedResponse::Rejected(code, reason)) => {
                 if reason.is_retryable() {
                     (self.tally, self.alone) = (self.client.tally(), Instant::now());
                 } else {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::lines::Lines;
-use super::private;
+use super::private_headers;
 
 /// So much is kept of the fields that name people, and of those that say what a part is.
 const MAX_KEPT: usize = 1 << 20;
@@ -46,7 +46,7 @@ pub(super) struct Multipart {
 
 /// Whom a header names.
 #[derive(Debug, Default)]
-pub(super) struct People {
+pub(super) struct Addressees {
     pub(super) from: Vec<String>,
     /// All recipients; none if there are too many to be kept.
     pub(super) to: Option<Vec<String>>,
@@ -143,12 +143,12 @@ impl Header {
     }
 
     /// Whom it names.
-    pub(super) fn people(&self) -> People {
+    pub(super) fn people(&self) -> Addressees {
         let text = self.people.whole();
-        let Some(parsed) = MessageParser::new().parse_headers(&text) else { return People::default() };
+        let Some(parsed) = MessageParser::new().parse_headers(&text) else { return Addressees::default() };
         let resent = [parsed.resent_to(), parsed.resent_cc(), parsed.resent_bcc()].into_iter().flatten();
         let to = parsed.all_to().chain(parsed.all_cc()).chain(parsed.all_bcc()).chain(resent);
-        People {
+        Addressees {
             from: parsed.from().into_iter().flat_map(addresses).collect(),
             to: (!self.people.is_short).then(|| to.flat_map(addresses).collect()),
         }
@@ -163,11 +163,11 @@ impl Header {
             () => About::Other,
         };
         self.is_mail |= is_in(PEOPLE) || is_in(MEDIA) || is_in(USUAL);
-        self.is_private = private::is_private(name);
+        self.is_private = private_headers::is_private(name);
         if self.is_private && !self.private.iter().any(|known| known.eq_ignore_ascii_case(name)) {
             self.private.push(name.to_owned());
         }
-        if private::ends_envelope(name) {
+        if private_headers::ends_envelope(name) {
             self.cuts.clear();
             self.cuts.push(self.start..place.start);
         }

@@ -5,7 +5,7 @@
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-use super::header::{Content, Header, Multipart, People};
+use super::header::{Addressees, Content, Header, Multipart};
 use super::lines::{Encoding, Lines};
 use super::warning::FileKind;
 
@@ -24,7 +24,7 @@ pub(super) struct Findings {
     pub(super) is_utf16: bool,
     /// How many mails are in the file.
     pub(super) mails: u64,
-    pub(super) people: People,
+    pub(super) people: Addressees,
 }
 
 /// Reads `mail` to its end, and tells what to leave out, counted from where it stood.

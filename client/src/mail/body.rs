@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::lines::{Lines, Stop};
+use super::lines::{Lines, PartEnd};
 
 /// How much is decoded at a time, at least.
 const CHUNK: usize = 8192;
@@ -26,7 +26,7 @@ pub(super) struct Body<'l, 'i> {
     is_run: bool,
     decoded: Vec<u8>,
     given: usize,
-    stop: Option<Stop>,
+    stop: Option<PartEnd>,
 }
 
 impl<'l, 'i> Body<'l, 'i> {
@@ -45,7 +45,7 @@ impl<'l, 'i> Body<'l, 'i> {
     }
 
     /// Passes over the rest, undecoded, and tells what ended the part.
-    pub(super) fn finish(self) -> io::Result<Stop> {
+    pub(super) fn finish(self) -> io::Result<PartEnd> {
         match self.stop {
             Some(stop) => Ok(stop),
             None => self.lines.skip(),
@@ -61,7 +61,7 @@ impl<'l, 'i> Body<'l, 'i> {
                 let (text, end) = self.lines.piece();
                 let text = if self.is_run && self.lines.starts() { unquoted(text) } else { text };
                 self.decoder.push(text, end, &mut self.decoded);
-                self.stop = (self.is_run && self.decoder.has_ended()).then_some(Stop::End);
+                self.stop = (self.is_run && self.decoder.has_ended()).then_some(PartEnd::End);
             }
             if let Some(stop) = self.stop {
                 self.decoder.finish(stop, &mut self.decoded);
@@ -107,9 +107,9 @@ impl Decoder {
         matches!(self, Self::Base64(Base64 { ended: true, .. }))
     }
 
-    fn finish(&mut self, stop: Stop, out: &mut Vec<u8>) {
+    fn finish(&mut self, stop: PartEnd, out: &mut Vec<u8>) {
         match self {
-            Self::Identity { end } if stop == Stop::End => out.append(end),
+            Self::Identity { end } if stop == PartEnd::End => out.append(end),
             Self::Identity { .. } => {}
             Self::Base64(base64) => base64.finish(out),
             Self::Quoted(quoted) => quoted.finish(out),

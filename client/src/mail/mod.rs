@@ -30,7 +30,7 @@ mod fields;
 mod lines;
 #[cfg(test)]
 mod mangler;
-mod plain;
+mod normalize;
 mod search;
 mod signed;
 #[cfg(test)]
@@ -44,6 +44,12 @@ use fairpost_proto::ids::Timestamp;
 
 pub use cover::{Cover, pack};
 pub use search::{Found, Mark, find};
+
+/// The preferred name of [`Found`].
+pub type SealedPart = Found;
+
+/// The preferred name of [`Mark`].
+pub type MatchedBy = Mark;
 
 /// The media type of a sealed part.
 pub const MEDIA_TYPE: &str = "application/vnd.fairpost.sealed+cose";

@@ -6,8 +6,8 @@ use std::io::{self, Read, Seek as _, SeekFrom, Write};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::sealed;
 
-use super::plain::peek;
-use super::walk::{Leaf, Taken, Visitor, walk};
+use super::normalize::peek;
+use super::walk::{Leaf, VisitResult, Visitor, walk};
 use super::{Error, MAGIC, MEDIA_TYPE};
 use crate::saved::Kind;
 use crate::spool::Spool;
@@ -85,7 +85,7 @@ struct Search {
 
 impl Visitor for Search {
     /// Content is kept when it has a mark.
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<Taken, Error> {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, Error> {
         let has_magic = leaf.head.starts_with(MAGIC);
         let mark = if leaf.media_type.as_deref() == Some(MEDIA_TYPE) {
             Mark::MediaType
@@ -97,7 +97,7 @@ impl Visitor for Search {
             self.closed = self
                 .closed
                 .or_else(|| Kind::closed_in(leaf.media_type.as_deref(), leaf.name.as_deref(), &leaf.head));
-            return Ok(Taken::Nothing);
+            return Ok(VisitResult::Nothing);
         };
         self.spool.seek(SeekFrom::Start(self.spooled))?;
         let size = io::copy(content, &mut self.spool)?;
@@ -119,13 +119,13 @@ impl Visitor for Search {
             if !last.different.insert(self.digest(&claim)?) {
                 // It was there before: the next one takes its place in the spool.
                 self.claims.insert((mark, has_magic), last);
-                return Ok(Taken::All);
+                return Ok(VisitResult::All);
             }
             claim.different = last.different;
         }
         self.claims.insert((mark, has_magic), claim);
         self.spooled += size;
-        Ok(Taken::All)
+        Ok(VisitResult::All)
     }
 }
 

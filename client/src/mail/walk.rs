@@ -7,8 +7,8 @@ use std::io::{self, BufReader, Read};
 
 use super::body::{Body, Encoding, begins_run};
 use super::fields::{self, Kind, Part};
-use super::lines::{Lines, Stop};
-use super::plain::{peek, plain};
+use super::lines::{Lines, PartEnd};
+use super::normalize::{normalize, peek};
 use super::{Error, MAX_FORWARDED, MAX_NESTED, signed, tnef};
 
 /// How many texts within each other are looked into for mails, and for what stands there in base64.
@@ -36,7 +36,7 @@ pub(crate) struct Leaf {
 }
 
 /// What a visitor has taken of a leaf.
-pub(crate) enum Taken {
+pub(crate) enum VisitResult {
     /// What it wanted: nobody needs to look into it.
     All,
     /// Nothing: it has read nothing of it.
@@ -48,16 +48,16 @@ pub(crate) enum Taken {
 /// Looks for something.
 pub(crate) trait Visitor {
     /// Looks at a leaf, and may read `content`, which begins with its head.
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<Taken, Error>;
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, Error>;
 }
 
 /// Shows `visitor` all leaves of `input`: a mail, an mbox file, or any text. Gives the media types that were seen.
-pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<Seen, Error> {
+pub(crate) fn walk(input: impl Read, visitor: &mut dyn Visitor) -> Result<MediaTypes, Error> {
     let mut input = BufReader::with_capacity(64 << 10, plain(input)?);
     let is_mbox = io::BufRead::fill_buf(&mut input)?.starts_with(b"From ");
-    let mut walk = Walk { visitor, seen: Seen::default() };
+    let mut walk = Walk { visitor, seen: MediaTypes::default() };
     let mut lines = Lines::new(&mut input, is_mbox);
-    while walk.message(&mut lines, Depth::default())? == Stop::Mail {}
+    while walk.message(&mut lines, Depth::default())? == PartEnd::Mail {}
     Ok(walk.seen)
 }
 
@@ -69,12 +69,12 @@ pub(crate) fn is_mail(text: &[u8]) -> io::Result<bool> {
 
 struct Walk<'v> {
     visitor: &'v mut dyn Visitor,
-    seen: Seen,
+    seen: MediaTypes,
 }
 
 impl Walk<'_> {
     /// A mail. Empty lines before its header are passed over; so is, in the header, the "From " line of an mbox file.
-    fn message(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<Stop, Error> {
+    fn message(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<PartEnd, Error> {
         loop {
             if let Some(stop) = lines.next()? {
                 return Ok(stop);
@@ -88,7 +88,7 @@ impl Walk<'_> {
     }
 
     /// A header and what it describes.
-    fn entity(&mut self, lines: &mut Lines<'_>, depth: Depth, default: &str) -> Result<Stop, Error> {
+    fn entity(&mut self, lines: &mut Lines<'_>, depth: Depth, default: &str) -> Result<PartEnd, Error> {
         let (part, stop) = fields::read(lines, default)?;
         self.seen.add(if part.has_header || depth != Depth::default() {
             &part.media_type
@@ -127,15 +127,15 @@ impl Walk<'_> {
         depth: Depth,
         boundary: Vec<u8>,
         default: &str,
-    ) -> Result<Stop, Error> {
+    ) -> Result<PartEnd, Error> {
         let own = lines.enter(boundary);
         // Parts whose boundaries are damaged are part of the text above or below the others.
         let mut stop = self.text(lines, depth)?;
-        while stop == (Stop::Boundary { level: own, last: false }) {
+        while stop == (PartEnd::Boundary { level: own, last: false }) {
             stop = self.entity(lines, depth, default)?;
         }
         lines.leave(own);
-        if stop == (Stop::Boundary { level: own, last: true }) {
+        if stop == (PartEnd::Boundary { level: own, last: true }) {
             stop = self.text(lines, depth)?;
         }
         Ok(stop)
@@ -155,9 +155,9 @@ impl Walk<'_> {
         let head = leaf.head.clone();
         let taken = self.visitor.visit(&leaf, &mut head.as_slice().chain(&mut content))?;
         match taken {
-            Taken::All => Ok(()),
-            Taken::Nothing => self.within(&leaf, &mut head.as_slice().chain(content), depth),
-            Taken::Copy(bytes) => self.within(&leaf, &mut bytes.as_slice(), depth),
+            VisitResult::All => Ok(()),
+            VisitResult::Nothing => self.within(&leaf, &mut head.as_slice().chain(content), depth),
+            VisitResult::Copy(bytes) => self.within(&leaf, &mut bytes.as_slice(), depth),
         }
     }
 
@@ -188,7 +188,7 @@ impl Walk<'_> {
     }
 
     /// A text, up to the next stop: what begins there in base64 is a leaf.
-    fn text(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<Stop, Error> {
+    fn text(&mut self, lines: &mut Lines<'_>, depth: Depth) -> Result<PartEnd, Error> {
         if depth.within == MAX_WITHIN {
             return Ok(lines.skip()?);
         }
@@ -204,7 +204,7 @@ impl Walk<'_> {
                 io::copy(&mut run, &mut io::sink())?;
                 // Where the base64 ends, the text goes on. At the end of the input, that comes again.
                 let stop = run.finish()?;
-                if stop != Stop::End {
+                if stop != PartEnd::End {
                     return Ok(stop);
                 }
             }
@@ -240,12 +240,12 @@ impl Depth {
 
 /// The media types of a mail, the first few.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct MediaTypes {
     types: Vec<String>,
     more: bool,
 }
 
-impl Seen {
+impl MediaTypes {
     fn add(&mut self, media_type: &str) {
         if self.types.iter().any(|seen| seen == media_type) {
             return;
@@ -258,7 +258,7 @@ impl Seen {
     }
 }
 
-impl std::fmt::Display for Seen {
+impl std::fmt::Display for MediaTypes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&if self.types.is_empty() { "an empty file".to_owned() } else { self.types.join(", ") })?;
         f.write_str(if self.more { " and others" } else { "" })

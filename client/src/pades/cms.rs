@@ -22,7 +22,7 @@ pub(super) enum Content<'c> {
 }
 
 /// A SignedData that still lacks its signature.
-pub(super) struct Unsigned<'u> {
+pub(super) struct UnsignedData<'u> {
     /// The signer's certificate first.
     chain: &'u [Vec<u8>],
     algorithm: Vec<u8>,
@@ -30,7 +30,7 @@ pub(super) struct Unsigned<'u> {
     attributes: Vec<u8>,
 }
 
-impl<'u> Unsigned<'u> {
+impl<'u> UnsignedData<'u> {
     pub(super) fn new(chain: &'u [Vec<u8>], algorithm: Algorithm, content: Content<'u>) -> Self {
         let sha256 = |bytes| der::octets(digest::digest(&SHA256, bytes).as_ref());
         let (kind, digest) = match content {
@@ -109,7 +109,7 @@ fn retagged(tag: u8, value: &[u8]) -> Vec<u8> {
 
 /// Why a signature is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Invalid {
+pub(super) enum VerifyError {
     #[error("it is malformed")]
     Malformed,
     #[error("it uses an algorithm or format that is not supported")]
@@ -121,7 +121,7 @@ pub(super) enum Invalid {
 }
 
 /// A SignedData whose signature verifies under the signer's certificate. Nobody vouches for that certificate yet.
-pub(super) struct Verified<'v> {
+pub(super) struct VerifiedSignature<'v> {
     pub(super) signer: &'v [u8],
     pub(super) certificates: Vec<&'v [u8]>,
     /// The TSTInfo of a time stamp.
@@ -131,18 +131,21 @@ pub(super) struct Verified<'v> {
 }
 
 /// Verifies a signature of the concatenation of `detached`, or without that a time-stamp token.
-pub(super) fn verify<'v>(cms: &'v [u8], detached: Option<&[&[u8]]>) -> Result<Verified<'v>, Invalid> {
-    let parts = Parts::parse(cms).ok_or(Invalid::Malformed)?;
-    let signed = parts.signed.ok_or(Invalid::Unsupported)?;
-    let hash = digest_algorithm(parts.digest).ok_or(Invalid::Unsupported)?;
+pub(super) fn verify<'v>(
+    cms: &'v [u8],
+    detached: Option<&[&[u8]]>,
+) -> Result<VerifiedSignature<'v>, VerifyError> {
+    let parts = Parts::parse(cms).ok_or(VerifyError::Malformed)?;
+    let signed = parts.signed.ok_or(VerifyError::Unsupported)?;
+    let hash = digest_algorithm(parts.digest).ok_or(VerifyError::Unsupported)?;
     let mut context = digest::Context::new(hash);
     detached.unwrap_or(&[parts.content]).iter().for_each(|bytes| context.update(bytes));
     let kind = if detached.is_some() { oid::DATA } else { oid::TST_INFO };
     if find(signed, oid::CONTENT_TYPE).is_none_or(|found| found.whole != kind) {
-        return Err(Invalid::Malformed);
+        return Err(VerifyError::Malformed);
     }
     if find(signed, oid::MESSAGE_DIGEST).is_none_or(|found| found.content != context.finish().as_ref()) {
-        return Err(Invalid::Digest);
+        return Err(VerifyError::Digest);
     }
     // rsaEncryption leaves the hash to the digest algorithm (RFC 3370 §3.2).
     let algorithm = match (parts.algorithm.elements().next(), hash.output_len()) {
@@ -151,14 +154,14 @@ pub(super) fn verify<'v>(cms: &'v [u8], detached: Option<&[&[u8]]>) -> Result<Ve
         (Some(id), _) if id.whole == oid::RSA => sequence(&[oid::RSA_SHA512]),
         _ => parts.algorithm.whole.to_vec(),
     };
-    let (message, mut failure) = (retagged(0x31, signed.whole), Invalid::Signature);
+    let (message, mut failure) = (retagged(0x31, signed.whole), VerifyError::Signature);
     for signer in parts.certificates.iter().copied().filter(|certificate| may_be_signer(signed, certificate))
     {
         match check_signature(signer, &algorithm, &message, parts.signature) {
             Ok(()) => {
                 let token = parts.unsigned.and_then(|unsigned| find(unsigned, oid::TIMESTAMP_TOKEN));
                 let Parts { certificates, content, signature, .. } = parts;
-                return Ok(Verified {
+                return Ok(VerifiedSignature {
                     signer,
                     certificates,
                     content,
@@ -188,14 +191,14 @@ pub(super) fn check_signature(
     algorithm: &[u8],
     message: &[u8],
     signature: &[u8],
-) -> Result<(), Invalid> {
-    let certificate = x509::parse(certificate).ok_or(Invalid::Malformed)?;
-    let (_, algorithm) = AlgorithmIdentifier::from_der(algorithm).map_err(|_| Invalid::Malformed)?;
+) -> Result<(), VerifyError> {
+    let certificate = x509::parse(certificate).ok_or(VerifyError::Malformed)?;
+    let (_, algorithm) = AlgorithmIdentifier::from_der(algorithm).map_err(|_| VerifyError::Malformed)?;
     let signature = BitString::new(0, signature);
     x509_parser::verify::verify_signature(certificate.public_key(), &algorithm, &signature, message).map_err(
         |error| match error {
-            X509Error::SignatureUnsupportedAlgorithm => Invalid::Unsupported,
-            _ => Invalid::Signature,
+            X509Error::SignatureUnsupportedAlgorithm => VerifyError::Unsupported,
+            _ => VerifyError::Signature,
         },
     )
 }

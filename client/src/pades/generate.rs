@@ -13,7 +13,7 @@ const DAY: u64 = 86_400;
 /// A P-256 key with its certificate, issued by a CA that was made for it. No PDF reader trusts that CA.
 #[derive(Clone)]
 #[non_exhaustive]
-pub struct Generated {
+pub struct TestCertificate {
     /// For [`Key::from_pem`](super::Key::from_pem).
     pub key_pem: String,
     /// For [`Sealer::new`](super::Sealer::new).
@@ -27,19 +27,19 @@ pub struct Generated {
 /// # Errors
 ///
 /// If the system has no random numbers.
-pub fn generate(name: &str) -> Result<Generated, Error> {
+pub fn generate(name: &str) -> Result<TestCertificate, Error> {
     with_extensions(name, Vec::new())
 }
 
 /// The same for a time-stamp service, whose extended key usage must be critical (RFC 3161 §2.3).
-pub(super) fn for_timestamps(name: &str) -> Result<Generated, Error> {
+pub(super) fn for_timestamps(name: &str) -> Result<TestCertificate, Error> {
     let mut usage =
         CustomExtension::from_oid_content(&[2, 5, 29, 37], der::sequence(&[der::oid::TIME_STAMPING]));
     usage.set_criticality(true);
     with_extensions(name, vec![usage])
 }
 
-fn with_extensions(name: &str, extensions: Vec<CustomExtension>) -> Result<Generated, Error> {
+fn with_extensions(name: &str, extensions: Vec<CustomExtension>) -> Result<TestCertificate, Error> {
     let make = || {
         let (ca_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
         let mut ca =
@@ -51,7 +51,7 @@ fn with_extensions(name: &str, extensions: Vec<CustomExtension>) -> Result<Gener
         (own.is_ca, own.custom_extensions, own.use_authority_key_identifier_extension) =
             (IsCa::ExplicitNoCa, extensions, true);
         let chain_pem = own.signed_by(&key, &Issuer::new(ca, ca_key))?.pem() + &ca_pem;
-        Ok(Generated { key_pem: key.serialize_pem(), chain_pem, ca_pem })
+        Ok(TestCertificate { key_pem: key.serialize_pem(), chain_pem, ca_pem })
     };
     make().map_err(|error: rcgen::Error| {
         Error::Configuration(format!("cannot make a seal certificate: {error}"))

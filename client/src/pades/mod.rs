@@ -34,7 +34,7 @@ use fairpost_proto::ids::Timestamp;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-pub use generate::{Generated, generate};
+pub use generate::{TestCertificate, generate};
 pub use key::Key;
 pub use verify::{Report, Status, TrustedCas, verify};
 
@@ -201,7 +201,7 @@ impl Sealer {
 
     /// The CMS signature of a document with this digest.
     async fn sign(&self, digest: &[u8]) -> Result<Vec<u8>, Error> {
-        let unsigned = cms::Unsigned::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
+        let unsigned = cms::UnsignedData::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
         let signature = self.key.sign(self.algorithm, unsigned.attributes()).await?;
         if !unsigned.is_signed_by_own_key(&signature) {
             return Err(Error::Configuration("the seal certificate does not belong to the key".to_owned()));

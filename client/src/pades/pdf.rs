@@ -16,7 +16,7 @@ const PLACEHOLDER: i64 = 9_999_999_999;
 const WIDGET_FLAGS: i64 = 4 | 128;
 
 /// A document that lacks only the signature's bytes.
-pub(super) struct Prepared {
+pub(super) struct UnsignedPdf {
     bytes: Vec<u8>,
     /// The hexadecimal string for the signature, with its brackets.
     gap: Range<usize>,
@@ -30,7 +30,7 @@ pub(super) fn prepare(
     time: Timestamp,
     room: usize,
     data: Option<&ValidationData>,
-) -> Result<Prepared, Error> {
+) -> Result<UnsignedPdf, Error> {
     let (start, unreadable) = (pdf.len(), |error: lopdf::Error| Error::Document(error.to_string()));
     let document = Document::load_mem(&pdf).map_err(unreadable)?;
     if document.catalog().map_err(unreadable)?.has(b"AcroForm") {
@@ -58,7 +58,7 @@ pub(super) fn prepare(
     bytes.splice(offsets, format!("{text:width$}").into_bytes());
     let mut hash = Context::new(&SHA256);
     [bytes.get(..gap.start), bytes.get(gap.end..)].into_iter().flatten().for_each(|part| hash.update(part));
-    Ok(Prepared { bytes, gap, digest: hash.finish() })
+    Ok(UnsignedPdf { bytes, gap, digest: hash.finish() })
 }
 
 fn add_field(
@@ -122,7 +122,7 @@ fn add_streams(document: &mut Document, entries: &BTreeSet<Vec<u8>>) -> Vec<Obje
     entries.iter().map(|der| document.add_object(Stream::new(dictionary! {}, der.clone())).into()).collect()
 }
 
-impl Prepared {
+impl UnsignedPdf {
     pub(super) fn finish(mut self, signature: &[u8]) -> Result<Vec<u8>, Error> {
         let (digits, start) = (hex::encode(signature), self.gap.start + 1);
         if digits.len() > self.gap.len() - 2 {

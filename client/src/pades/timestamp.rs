@@ -5,7 +5,7 @@ use fairpost_proto::ids::Timestamp;
 use reqwest::Url;
 use ring::digest::{SHA256, digest};
 
-use super::cms::{self, Invalid, Verified};
+use super::cms::{self, VerifiedSignature, VerifyError};
 use super::der::{self, NULL, elements, oid, sequence};
 use super::http::{self, Http};
 use super::{Error, x509};
@@ -55,20 +55,20 @@ pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<Stam
 }
 
 /// A token that is valid under the certificate inside it.
-pub(super) struct Checked<'c> {
+pub(super) struct VerifiedTimestamp<'c> {
     pub(super) time: Timestamp,
-    pub(super) signed: Verified<'c>,
+    pub(super) signed: VerifiedSignature<'c>,
     nonce: Option<&'c [u8]>,
 }
 
 /// Verifies that `token` is a time stamp of `message`; the error is the cause.
-pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<Checked<'c>, String> {
+pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<VerifiedTimestamp<'c>, String> {
     let signed = cms::verify(token, None).map_err(|invalid| invalid.to_string())?;
-    let malformed = || Invalid::Malformed.to_string();
+    let malformed = || VerifyError::Malformed.to_string();
     let mut fields = elements(signed.content).next().ok_or_else(malformed)?.elements().skip(2);
     let mut imprint = fields.next().ok_or_else(malformed)?.elements();
     let hash =
-        imprint.next().and_then(cms::digest_algorithm).ok_or_else(|| Invalid::Unsupported.to_string())?;
+        imprint.next().and_then(cms::digest_algorithm).ok_or_else(|| VerifyError::Unsupported.to_string())?;
     if imprint.next().is_none_or(|found| found.content != digest(hash, message).as_ref()) {
         return Err("it is for other data".to_owned());
     }
@@ -82,5 +82,5 @@ pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<Checked<'c>, 
         return Err(format!("its certificate is not valid at {time}"));
     }
     let nonce = fields.find(|field| field.is(Tag::Integer)).map(|nonce| nonce.whole);
-    Ok(Checked { time, signed, nonce })
+    Ok(VerifiedTimestamp { time, signed, nonce })
 }

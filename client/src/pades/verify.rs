@@ -7,7 +7,7 @@ use lopdf::{Dictionary, Document, Object};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter};
 
-use super::cms::{self, Invalid, Verified};
+use super::cms::{self, VerifiedSignature, VerifyError};
 use super::{Error, der, timestamp, x509};
 use crate::certificate::ReadError;
 use crate::certificate::load::Budget;
@@ -31,7 +31,7 @@ impl TrustedCas {
         x509::read_pem(text).map(Self).map_err(Error::Configuration)
     }
 
-    fn check(&self, signed: &Verified<'_>, time: Timestamp) -> Result<(), webpki::Error> {
+    fn check(&self, signed: &VerifiedSignature<'_>, time: Timestamp) -> Result<(), webpki::Error> {
         if self.0.iter().any(|der| der == signed.signer) {
             let is_valid = x509::parse(signed.signer).is_some_and(|own| x509::is_valid_at(&own, time));
             return if is_valid { Ok(()) } else { Err(webpki::Error::InvalidCertValidity) };
@@ -197,14 +197,17 @@ impl Field {
         let (parts, signature, rest) = self
             .split(pdf)
             .ok_or_else(|| broken("the file was saved again or truncated after it was sealed"))?;
-        let verified =
-            if self.is_detached { cms::verify(&signature, Some(&parts)) } else { Err(Invalid::Unsupported) };
+        let verified = if self.is_detached {
+            cms::verify(&signature, Some(&parts))
+        } else {
+            Err(VerifyError::Unsupported)
+        };
         let signed = verified.map_err(|invalid| match invalid {
-            Invalid::Unsupported => (Status::Unsupported, invalid.to_string()),
-            Invalid::Digest => broken("the file was changed after it was sealed"),
+            VerifyError::Unsupported => (Status::Unsupported, invalid.to_string()),
+            VerifyError::Digest => broken("the file was changed after it was sealed"),
             _ => broken(&invalid.to_string()),
         })?;
-        let own = x509::parse(signed.signer).ok_or_else(|| broken(&Invalid::Malformed.to_string()))?;
+        let own = x509::parse(signed.signer).ok_or_else(|| broken(&VerifyError::Malformed.to_string()))?;
         (report.signer, report.issuer) = (Some(x509::name(own.subject())), Some(x509::name(own.issuer())));
         if !rest.trim_ascii().is_empty() {
             return Err(broken(&format!(

@@ -20,7 +20,7 @@ use fairpost_proto::ids::Digest;
 use mail_parser::decoders::html::html_to_text;
 
 use crate::mail;
-use crate::mail::walk::{self, Leaf, Taken, Visitor};
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
 
 pub use kind::Kind;
 
@@ -59,6 +59,9 @@ impl From<mail::Error> for Error {
         }
     }
 }
+
+/// The preferred name of [`Piece`].
+pub type DecodedPart = Piece;
 
 /// One piece of what was saved: the file itself, a text or an attachment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,14 +152,14 @@ struct Pieces<T> {
 }
 
 impl<T: FnMut(&Piece)> Visitor for Pieces<T> {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<Taken, mail::Error> {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
         let mut bytes = Vec::new();
         content.take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
         if bytes.len() > MAX_PIECE {
-            return Ok(Taken::All);
+            return Ok(VisitResult::All);
         }
         let piece = Piece { media_type: leaf.media_type.clone(), name: leaf.name.clone(), bytes };
         (self.take)(&piece);
-        Ok(Taken::Copy(piece.bytes))
+        Ok(VisitResult::Copy(piece.bytes))
     }
 }

@@ -25,6 +25,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::client::{Client, FRESH, Options};
 
+/// The preferred name of [`Clock`].
+pub type ClockSkew = Clock;
+
 /// An answer may be on its way for so long: less than this is no difference.
 const UNCERTAIN: Span = Span::from_seconds(2);
 

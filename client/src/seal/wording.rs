@@ -29,6 +29,9 @@ use mail_builder::headers::text::Text;
 
 use crate::mail::{self, Cover};
 
+/// The preferred name of [`Wording`].
+pub type CoverText = Wording;
+
 /// What the mail around a sealed part says, instead of the English text of [`mail::pack()`].
 ///
 /// In all of it `{from}`, `{to}`, `{expires}` and `{exchange}` stand for what the [`Cover`] says.

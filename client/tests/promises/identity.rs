@@ -14,7 +14,7 @@ use fairpost::trust::{self, Trust};
 use fairpost::{Address, armor};
 use fairpost_proto::chain::{Anchor, Chain};
 use fairpost_proto::threshold;
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use rand::rngs::OsRng;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, CertifiedIssuer, DistinguishedName,
@@ -86,7 +86,7 @@ impl Office {
         let (commitment, shares) = threshold::deal(1, 1, &mut OsRng).unwrap();
         let identity = identity("node@example.org").verifying_key();
         let member = Member { name: "n1".to_owned(), address: "127.0.0.1:1".to_owned(), identity };
-        let constitution = Constitution {
+        let constitution = ClusterConfig {
             members: vec![member],
             faults: 0,
             commitment,

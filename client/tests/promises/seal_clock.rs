@@ -20,7 +20,7 @@ use fairpost_api::v1::cluster_server::{Cluster, ClusterServer};
 use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrustResponse};
 use fairpost_proto::chain::Anchor;
 use fairpost_proto::threshold;
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use rand::rngs::OsRng;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status};
@@ -75,7 +75,7 @@ impl Scene {
         let (commitment, shares) = threshold::deal(3, 4, &mut OsRng).unwrap();
         let genesis = View::genesis(
             "test",
-            Constitution {
+            ClusterConfig {
                 members,
                 faults: 1,
                 commitment,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ed25519_dalek::SigningKey;
 use fairpost_api::tls::{
-    self, ChannelOptions, ConnectError, ConnectInfo, Credentials, Incoming, IncomingOptions, Known,
+    self, ChannelOptions, ConnectError, ConnectInfo, Credentials, Incoming, IncomingOptions, IsKnownPeer,
     PeerCertificate, Pin, Target, client_config, connect_error, server_config,
 };
 use fairpost_api::v1::cluster_client::ClusterClient;
@@ -84,7 +84,7 @@ impl Server {
         Self::knowing(config, options, Arc::new(|_| false)).await
     }
 
-    async fn knowing(config: Arc<ServerConfig>, options: IncomingOptions, known: Known) -> Self {
+    async fn knowing(config: Arc<ServerConfig>, options: IncomingOptions, known: IsKnownPeer) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = listener.local_addr().unwrap().to_string().parse().unwrap();
         let config = Arc::new(ArcSwap::new(config));

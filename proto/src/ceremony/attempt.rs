@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::message::{Context, digest_of_dealings, digest_of_set};
-use super::plan::{Constant, Made, Plan};
+use super::plan::{DealtSecret, KeyResult, Plan};
 use super::{
-    Awaited, Begin, Complaint, Dead, Dealing, Join, Kind, Offence, Opening, Proof, Qualified, Refusal,
-    Report, Step,
+    AttemptFailure, AwaitedMessage, Begin, Complaint, Dealing, Join, Kind, Offence, Opening, Proof,
+    Qualified, Refusal, Report, Step,
 };
 use crate::cose::{Payload, Signed};
 use crate::ids::{Digest, KeyId};
@@ -14,7 +14,7 @@ use crate::threshold::{self, Row, Share, Token, combine};
 
 /// A dealing that the log has.
 #[derive(Clone)]
-pub(super) struct Dealt {
+pub(super) struct LoggedDealing {
     pub(super) dealer: u16,
     pub(super) signed: Signed<Dealing>,
     pub(super) digest: Digest,
@@ -27,7 +27,7 @@ pub(super) struct Dealt {
 
 /// The dealings that make the key.
 #[derive(Clone)]
-pub(super) struct Set {
+pub(super) struct QualifiedSet {
     pub(super) digest: Digest,
     /// Their places among all dealings.
     pub(super) places: Vec<usize>,
@@ -42,14 +42,14 @@ pub(super) struct Attempt {
     pub(super) context: Context,
     pub(super) participants: Vec<u16>,
     pub(super) joins: BTreeMap<u16, Signed<Join>>,
-    pub(super) dealings: Vec<Dealt>,
+    pub(super) dealings: Vec<LoggedDealing>,
     /// The digest of all dealings, once they are all there.
     pub(super) dealings_digest: Option<Digest>,
     pub(super) reports: BTreeMap<u16, Signed<Report>>,
-    pub(super) set: Option<Set>,
+    pub(super) set: Option<QualifiedSet>,
     pub(super) signatures: BTreeMap<u16, Signed<Qualified>>,
     /// What the signed set makes, or why it makes nothing.
-    pub(super) made: Option<Result<Made, String>>,
+    pub(super) made: Option<Result<KeyResult, String>>,
     pub(super) proofs: BTreeMap<u16, Signed<Proof>>,
     working: BTreeMap<u16, Share>,
     pub(super) token: Option<Token>,
@@ -151,19 +151,19 @@ impl Attempt {
             return Err(Refusal::Late { member, dealings: self.dealings.len() });
         }
         let constant = plan.constant(author, commitment);
-        self.dealings.push(Dealt {
+        self.dealings.push(LoggedDealing {
             dealer: author,
             signed: signed.clone(),
             digest: signed.digest(),
             complaints: Vec::new(),
             opened: BTreeMap::new(),
-            out: constant != Constant::Right,
+            out: constant != DealtSecret::Right,
         });
         if self.dealings.len() >= self.wanted_dealings(plan) {
             let digests: Vec<_> = self.dealings.iter().map(|dealt| dealt.digest).collect();
             self.dealings_digest = Some(digest_of_dealings(&digests));
         }
-        let wrong = constant == Constant::Wrong;
+        let wrong = constant == DealtSecret::Wrong;
         Ok(wrong.then(|| Offence::WrongConstant { dealing: signed.bytes().to_vec() }))
     }
 
@@ -199,13 +199,16 @@ impl Attempt {
     }
 
     /// Whether the dealer has to open the row of `reader`: it complained, among the first `f`.
-    pub(super) fn is_to_open(plan: &Plan, dealt: &Dealt, reader: u16) -> bool {
+    pub(super) fn is_to_open(plan: &Plan, dealt: &LoggedDealing, reader: u16) -> bool {
         !dealt.out && dealt.complaints.iter().take(plan.proposal.quorum().f()).any(|asking| *asking == reader)
     }
 
     /// The dealings of this dealer with the complaints that wait for an opening.
-    pub(super) fn to_open<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a Dealt, u16)> + 'a {
-        let waiting = move |dealt: &&Dealt, reader: &u16| {
+    pub(super) fn to_open<'a>(
+        &'a self,
+        plan: &'a Plan,
+    ) -> impl Iterator<Item = (&'a LoggedDealing, u16)> + 'a {
+        let waiting = move |dealt: &&LoggedDealing, reader: &u16| {
             Self::is_to_open(plan, dealt, *reader) && !dealt.opened.contains_key(reader)
         };
         self.dealings.iter().flat_map(move |dealt| {
@@ -260,7 +263,7 @@ impl Attempt {
         if self.set.is_some() || self.reporters().count() < plan.needed_members() {
             return;
         }
-        let clean = |dealt: &Dealt| {
+        let clean = |dealt: &LoggedDealing| {
             !dealt.out && dealt.complaints.iter().all(|reader| dealt.opened.contains_key(reader))
         };
         let clean = self.dealings.iter().enumerate().filter(|(_, dealt)| clean(dealt));
@@ -270,25 +273,25 @@ impl Attempt {
             for (place, dealt) in self.dealings.iter_mut().enumerate() {
                 dealt.out = !places.contains(&place);
             }
-            self.set = Some(Set { digest: digest_of_set(&digests), places });
+            self.set = Some(QualifiedSet { digest: digest_of_set(&digests), places });
         }
     }
 
     /// The qualified dealings.
-    pub(super) fn qualified(&self) -> impl Iterator<Item = &Dealt> {
+    pub(super) fn qualified(&self) -> impl Iterator<Item = &LoggedDealing> {
         let places = self.set.iter().flat_map(|set| &set.places);
         places.filter_map(|place| self.dealings.get(*place))
     }
 
     /// Whether this member has its row of the dealing: it confirmed it, or the row was opened. For a dealing as the log
     /// has it: what the member itself knows may be more.
-    fn has_row(&self, member: u16, dealt: &Dealt) -> bool {
+    fn has_row(&self, member: u16, dealt: &LoggedDealing) -> bool {
         dealt.opened.contains_key(&member)
             || (!dealt.complaints.contains(&member) && self.reporters().any(|by| by == member))
     }
 
     /// The dealer of a qualified dealing of which this member lacks its row.
-    pub(super) fn lacking(&self, member: u16) -> Option<&Dealt> {
+    pub(super) fn lacking(&self, member: u16) -> Option<&LoggedDealing> {
         self.qualified().find(|dealt| !self.has_row(member, dealt))
     }
 
@@ -355,14 +358,14 @@ impl Attempt {
         self.working.iter().map(|(member, share)| (*member, *share))
     }
 
-    fn combine(&self, plan: &Plan, made: &Made) -> Result<Token, threshold::Error> {
+    fn combine(&self, plan: &Plan, made: &KeyResult) -> Result<Token, threshold::Error> {
         let shares: Vec<(u16, Share)> = self.working().collect();
         let token = combine(plan.proposal.quorum().q(), &shares)?;
         made.public_key().verify(&made.message(), &token).map(|()| token)
     }
 
     /// The row that was published for this member.
-    pub(super) fn opened_row(dealt: &Dealt, member: u16) -> Option<Row> {
+    pub(super) fn opened_row(dealt: &LoggedDealing, member: u16) -> Option<Row> {
         dealt.opened.get(&member).map(|signed| signed.payload().row.clone())
     }
 
@@ -383,14 +386,14 @@ impl Attempt {
     }
 
     /// Who has yet to say what, and how many of them must.
-    pub(super) fn awaited(&self, plan: &Plan) -> (Vec<Awaited>, usize) {
+    pub(super) fn awaited(&self, plan: &Plan) -> (Vec<AwaitedMessage>, usize) {
         let needed = plan.needed_members();
         let without = |kind: Kind, said: &dyn Fn(u16) -> bool| {
             let silent = self.participants.iter().filter(|member| !said(**member));
-            silent.map(|member| Awaited { member: *member, kind }).collect::<Vec<_>>()
+            silent.map(|member| AwaitedMessage { member: *member, kind }).collect::<Vec<_>>()
         };
         let openings =
-            self.to_open(plan).map(|(dealt, _)| Awaited { member: dealt.dealer, kind: Kind::Opening });
+            self.to_open(plan).map(|(dealt, _)| AwaitedMessage { member: dealt.dealer, kind: Kind::Opening });
         let (mut awaited, missing) = match self.step() {
             Step::NotBegun | Step::Done => return (Vec::new(), 0),
             Step::Joining => (
@@ -424,7 +427,7 @@ impl Attempt {
     }
 
     /// Why the attempt can't finish, whatever is still said in it.
-    pub(super) fn dead(&self, plan: &Plan) -> Option<Dead> {
+    pub(super) fn dead(&self, plan: &Plan) -> Option<AttemptFailure> {
         let needed = plan.needed_members();
         let silent = |said: &dyn Fn(u16) -> bool| {
             // Whose row can't be opened any more never has its share.
@@ -441,7 +444,7 @@ impl Attempt {
                 let (least, left) =
                     (plan.least_dealings(), self.dealings.iter().filter(|dealt| !dealt.out).count());
                 if left < least {
-                    return Some(Dead::Dealings { needed: least, left });
+                    return Some(AttemptFailure::Dealings { needed: least, left });
                 }
                 let silent = silent(&|member| self.reports.contains_key(&member));
                 (Kind::Report, self.reporters().count() + silent)
@@ -452,17 +455,17 @@ impl Attempt {
             }
             Step::Proving => {
                 if let Some(Err(why)) = &self.made {
-                    return Some(Dead::Key(why.clone()));
+                    return Some(AttemptFailure::Key(why.clone()));
                 }
                 let silent = silent(&|member| self.proofs.contains_key(&member));
                 (plan.proof(), self.working.len() + silent)
             }
         };
-        (left < needed).then_some(Dead::Members { kind, needed, left })
+        (left < needed).then_some(AttemptFailure::Members { kind, needed, left })
     }
 
     pub(super) fn complaints(&self) -> Vec<Complaint> {
-        let of = |dealt: &Dealt| {
+        let of = |dealt: &LoggedDealing| {
             let complaint =
                 |by: &u16| Complaint { by: *by, dealer: dealt.dealer, opened: dealt.opened.contains_key(by) };
             dealt.complaints.iter().map(complaint).collect::<Vec<_>>()

@@ -4,11 +4,11 @@ use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
-use super::attempt::{Attempt, Dealt};
-use super::kept::Stream;
+use super::attempt::{Attempt, LoggedDealing};
 use super::message::Context;
 use super::plan::Plan;
-use super::{Ceremony, Dealing, Join, Kept, Kind, Opening, Proof, Qualified, Report};
+use super::secrets::Stream;
+use super::{Ceremony, Dealing, Join, Kind, MemberSecrets, Opening, Proof, Qualified, Report};
 use crate::chain::key_id;
 use crate::cose::{Payload, Signed};
 use crate::ids::{Digest, KeyId};
@@ -19,7 +19,7 @@ const INFO: &[u8] = b"fairpost/ceremony-row/v1";
 /// What the caller has to do for its member, in the order given.
 pub enum Action {
     /// Put this in the place of what is kept, so that it outlives a crash, before anything that follows is sent.
-    Keep(Kept),
+    Keep(MemberSecrets),
     /// Bring this message into the log. It comes again, byte by byte the same, until it is there.
     Send(Vec<u8>),
     /// Destroy what is kept: it belongs to an attempt that is over, and this member takes no part in the new one.
@@ -28,7 +28,7 @@ pub enum Action {
 
 /// Why a member can't go on in this attempt.
 #[derive(Debug, thiserror::Error)]
-pub enum Lost {
+pub enum MemberError {
     /// The member has joined, and does not know its one-time key any more.
     #[error("this member joined attempt {attempt}, but what it kept for that is not there")]
     Nothing {
@@ -56,7 +56,7 @@ pub enum Lost {
     Arithmetic(String),
 }
 
-impl From<threshold::Error> for Lost {
+impl From<threshold::Error> for MemberError {
     fn from(error: threshold::Error) -> Self {
         Self::Arithmetic(error.to_string())
     }
@@ -78,7 +78,7 @@ struct Turn<'a> {
     me: u16,
     place: usize,
     identity: &'a SigningKey,
-    kept: Kept,
+    kept: MemberSecrets,
     changed: bool,
     messages: Vec<Vec<u8>>,
 }
@@ -93,13 +93,13 @@ impl Ceremony {
     ///
     /// # Errors
     ///
-    /// [`Lost`]: the member can't go on in this attempt, and says nothing more in it.
+    /// [`MemberError`]: the member can't go on in this attempt, and says nothing more in it.
     pub fn next<R: RngCore + CryptoRng>(
         &self,
         identity: &SigningKey,
-        kept: Option<&Kept>,
+        kept: Option<&MemberSecrets>,
         rng: &mut R,
-    ) -> Result<Vec<Action>, Lost> {
+    ) -> Result<Vec<Action>, MemberError> {
         self.turn(identity, None, kept, rng)
     }
 
@@ -108,9 +108,9 @@ impl Ceremony {
         &self,
         identity: &SigningKey,
         share: Option<&KeyShare>,
-        kept: Option<&Kept>,
+        kept: Option<&MemberSecrets>,
         rng: &mut R,
-    ) -> Result<Vec<Action>, Lost> {
+    ) -> Result<Vec<Action>, MemberError> {
         let (plan, proposal) = (&self.plan, self.proposal());
         let Some(attempt) = self.attempt() else { return Ok(Vec::new()) };
         let Some(me) = proposal.index_of(key_id(&identity.verifying_key())) else { return Ok(Vec::new()) };
@@ -130,14 +130,14 @@ impl Ceremony {
         let joined = attempt.joins.get(&me);
         let (kept, changed) = match kept {
             Some(kept) if kept.attempt == context.attempt && kept.begin != context.begin => {
-                return Err(Lost::Begin { expected: context.begin, found: kept.begin });
+                return Err(MemberError::Begin { expected: context.begin, found: kept.begin });
             }
             Some(kept) if kept.attempt == context.attempt => (kept.clone(), false),
-            _ if joined.is_some() => return Err(Lost::Nothing { attempt: context.attempt }),
-            _ => (Kept::new(plan.is_resharing(), context, rng), true),
+            _ if joined.is_some() => return Err(MemberError::Nothing { attempt: context.attempt }),
+            _ => (MemberSecrets::new(plan.is_resharing(), context, rng), true),
         };
         if joined.is_some_and(|join| join.payload().one_time != kept.one_time().public()) {
-            return Err(Lost::Other { kind: Kind::Join });
+            return Err(MemberError::Other { kind: Kind::Join });
         }
         let (secret, messages) = (plan.secret(me, share), Vec::new());
         let mut turn = Turn { plan, attempt, secret, me, place, identity, kept, changed, messages };
@@ -148,7 +148,7 @@ impl Ceremony {
 }
 
 impl Turn<'_> {
-    fn take(&mut self) -> Result<(), Lost> {
+    fn take(&mut self) -> Result<(), MemberError> {
         let (attempt, me) = (self.attempt, self.me);
         if !attempt.joins.contains_key(&me) {
             let join = Join { context: attempt.context, one_time: self.kept.one_time().public() };
@@ -187,8 +187,8 @@ impl Turn<'_> {
     fn say<P: Payload<Signer = KeyId>>(
         &mut self,
         kind: Kind,
-        make: impl FnOnce(&Self) -> Result<P, Lost>,
-    ) -> Result<(), Lost> {
+        make: impl FnOnce(&Self) -> Result<P, MemberError>,
+    ) -> Result<(), MemberError> {
         let message = match self.kept.sent.get(&kind) {
             Some(message) => message.clone(),
             None => {
@@ -215,13 +215,14 @@ impl Turn<'_> {
         self.kept.polynomial(self.plan.proposal.quorum().q(), self.secret.as_ref())
     }
 
-    fn deal(&self) -> Result<Dealing, Lost> {
+    fn deal(&self) -> Result<Dealing, MemberError> {
         let context = self.attempt.context;
         let polynomial = self.polynomial()?;
         let seal = |member: &u16| {
             // All have joined.
             let join = self.attempt.joins.get(member).map(|join| join.payload().one_time);
-            let key = join.ok_or_else(|| Lost::Arithmetic(format!("member {member} has no one-time key")))?;
+            let key =
+                join.ok_or_else(|| MemberError::Arithmetic(format!("member {member} has no one-time key")))?;
             let reader = self.key_id(*member);
             let label: [&[u8]; 3] = [b"row", reader.as_bytes(), &key.to_bytes()];
             let mut rng = Stream::new(&self.kept.seed, &label);
@@ -230,14 +231,14 @@ impl Turn<'_> {
                 &polynomial.row(*member).to_bytes(),
                 &mut rng,
             )
-            .map_err(|error| Lost::Arithmetic(error.to_string()))
+            .map_err(|error| MemberError::Arithmetic(error.to_string()))
         };
         let rows = self.attempt.participants.iter().map(seal).collect::<Result<_, _>>()?;
         Ok(Dealing { context, commitment: polynomial.commitment()?, rows })
     }
 
     /// This member's row of a dealing: published, or sealed to it, and checked against the commitment.
-    fn row(&self, dealt: &Dealt) -> Option<Row> {
+    fn row(&self, dealt: &LoggedDealing) -> Option<Row> {
         if let Some(row) = Attempt::opened_row(dealt, self.me) {
             return Some(row);
         }
@@ -248,20 +249,20 @@ impl Turn<'_> {
     }
 
     fn report(&self, dealings: Digest) -> Report {
-        let without = |(_, dealt): &(u16, &Dealt)| self.row(dealt).is_none();
+        let without = |(_, dealt): &(u16, &LoggedDealing)| self.row(dealt).is_none();
         let complaints = (0..).zip(&self.attempt.dealings).filter(without).map(|(place, _)| place).collect();
         Report { context: self.attempt.context, dealings, complaints }
     }
 
     /// Opens the rows of those that complain. At most `f` of each dealing, which is for the log to say:
     /// [`Attempt::is_to_open`].
-    fn open(&mut self) -> Result<(), Lost> {
-        let asked: Vec<(&Dealt, u16)> =
+    fn open(&mut self) -> Result<(), MemberError> {
+        let asked: Vec<(&LoggedDealing, u16)> =
             self.attempt.to_open(self.plan).filter(|(dealt, _)| dealt.dealer == self.me).collect();
         let Some((dealt, _)) = asked.first() else { return Ok(()) };
         let polynomial = self.polynomial()?;
         if polynomial.commitment()? != dealt.signed.payload().commitment {
-            return Err(Lost::Other { kind: Kind::Dealing });
+            return Err(MemberError::Other { kind: Kind::Dealing });
         }
         for (dealt, reader) in asked {
             let (context, dealing) = (self.attempt.context, dealt.digest);
@@ -274,13 +275,13 @@ impl Turn<'_> {
 
     /// Adds the rows of the qualified dealings up, if they are all there. What is kept may be the share of another log's set:
     /// the genesis tells.
-    fn have_share(&mut self) -> Result<bool, Lost> {
+    fn have_share(&mut self) -> Result<bool, MemberError> {
         let made = self.attempt.made.as_ref().and_then(|made| made.as_ref().ok());
         let key = made.and_then(|made| made.share_key(self.me));
         if self.kept.made().is_some_and(|share| key.is_none_or(|key| key == share.public_share())) {
             return Ok(true);
         }
-        let row = |dealt: &Dealt| Some((dealt.dealer, self.row(dealt)?));
+        let row = |dealt: &LoggedDealing| Some((dealt.dealer, self.row(dealt)?));
         let rows: Option<Vec<(u16, Row)>> = self.attempt.qualified().map(row).collect();
         let Some(rows) = rows else { return Ok(false) };
         self.kept.share = Some(self.plan.share(rows)?.to_bytes());

@@ -37,7 +37,7 @@
 //! # Relies on
 //!
 //! - The log gives all honest members the same order, and its end is never taken back. Whoever keeps it may delay and
-//!   drop. If two orders existed all the same, honest members would sign at most one set in each attempt ([`Kept`] has
+//!   drop. If two orders existed all the same, honest members would sign at most one set in each attempt ([`MemberSecrets`] has
 //!   what they said), and of two sets at most one has `q + f` signatures: there is no key at all rather than two.
 //! - What a member is told to keep is on its disk before what follows is sent, and is destroyed at the end.
 //! - The operators agreed to the proposal: that is checked before a [`Ceremony`] exists.
@@ -62,28 +62,28 @@
 //!   deciding late which dealings qualify. For BLS signatures that does not help a forger (Bacho and Loss, 2022).
 
 mod attempt;
-mod kept;
 mod member;
 mod message;
 mod plan;
 mod progress;
 mod refusal;
 mod resharing;
+mod secrets;
 #[cfg(test)]
 mod tests;
 mod transcript;
 
 use attempt::Attempt;
-pub use kept::{Error, Kept};
-pub use member::{Action, Lost};
+pub use member::{Action, MemberError};
 pub use message::{
     Begin, Context, Dealing, Join, Kind, Message, Opening, Proof, Qualified, Report, digest_of_dealings,
     digest_of_set,
 };
-use plan::{Made, Plan};
-pub use progress::{Awaited, Complaint, Dead, Misdeed, Offence, Progress, Step};
+use plan::{KeyResult, Plan};
+pub use progress::{AttemptFailure, AwaitedMessage, Complaint, Misbehavior, Offence, Progress, Step};
 pub use refusal::Refusal;
 pub use resharing::{NewShares, NewSharesError, Resharing, ResharingTranscript};
+pub use secrets::{Error, MemberSecrets};
 pub use transcript::{Error as TranscriptError, Transcript};
 
 use crate::cose::{Payload, Signed};
@@ -100,7 +100,7 @@ const LEAP: u32 = 100;
 pub struct Ceremony {
     plan: Plan,
     attempt: Option<Attempt>,
-    misdeeds: Vec<Misdeed>,
+    misdeeds: Vec<Misbehavior>,
 }
 
 /// What a ceremony makes.
@@ -159,7 +159,7 @@ impl Ceremony {
             Message::Proof(signed) => self.member(signed, &signed.payload().context, Attempt::prove)?,
         };
         let attempt = self.number();
-        self.misdeeds.extend(offence.map(|offence| Misdeed { attempt, member: author, offence }));
+        self.misdeeds.extend(offence.map(|offence| Misbehavior { attempt, member: author, offence }));
         Ok(())
     }
 
@@ -245,7 +245,7 @@ impl Ceremony {
     /// What it has made, once the key is fixed.
     pub fn outcome(&self) -> Option<Outcome<'_>> {
         let attempt = self.attempt.as_ref()?;
-        let Ok(Made::Genesis(genesis)) = attempt.made.as_ref()? else { return None };
+        let Ok(KeyResult::Genesis(genesis)) = attempt.made.as_ref()? else { return None };
         Some(Outcome { genesis, token: attempt.token.as_ref() })
     }
 }

@@ -2,7 +2,7 @@
 
 use ed25519_dalek::VerifyingKey;
 
-use super::attempt::Dealt;
+use super::attempt::LoggedDealing;
 use super::{Kind, Offence, Refusal};
 use crate::change::{self, Change};
 use crate::ids::{Digest, KeyId};
@@ -35,7 +35,7 @@ struct Old {
 
 /// What a member deals.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Constant {
+pub(super) enum DealtSecret {
     /// What it has to.
     Right,
     /// [`nothing`].
@@ -53,7 +53,7 @@ fn nothing() -> Option<KeyShare> {
 
 /// What the qualified dealings make.
 #[derive(Clone)]
-pub(super) enum Made {
+pub(super) enum KeyResult {
     /// A genesis with a fresh key.
     Genesis(Box<View>),
     /// New shares of an old key: the commitment to them, and what they sign.
@@ -173,30 +173,35 @@ impl Plan {
     }
 
     /// Whether this member deals what it has to.
-    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> Constant {
+    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> DealtSecret {
         match (self.share_key(member), commitment.constant()) {
-            (None, _) => Constant::Right,
-            (Some(expected), found) if expected == found => Constant::Right,
-            (_, found) if nothing().is_some_and(|nothing| nothing.public_share() == found) => Constant::Lost,
-            _ => Constant::Wrong,
+            (None, _) => DealtSecret::Right,
+            (Some(expected), found) if expected == found => DealtSecret::Right,
+            (_, found) if nothing().is_some_and(|nothing| nothing.public_share() == found) => {
+                DealtSecret::Lost
+            }
+            _ => DealtSecret::Wrong,
         }
     }
 
     /// What these dealings make.
-    pub(super) fn make<'a>(&self, dealings: impl Iterator<Item = &'a Dealt>) -> Result<Made, String> {
+    pub(super) fn make<'a>(
+        &self,
+        dealings: impl Iterator<Item = &'a LoggedDealing>,
+    ) -> Result<KeyResult, String> {
         let dealings = dealings.map(|dealt| (dealt.dealer, &dealt.signed.payload().commitment));
         let Some(old) = &self.old else {
             let commitments: Vec<&DealingCommitment> = dealings.map(|(_, commitment)| commitment).collect();
             let commitment = sum_of_commitments(&commitments).map_err(|error| error.to_string())?;
             let genesis = self.proposal.genesis(commitment).map_err(|error| error.to_string())?;
-            return Ok(Made::Genesis(Box::new(genesis)));
+            return Ok(KeyResult::Genesis(Box::new(genesis)));
         };
         let dealings: Vec<_> =
             dealings.filter_map(|(dealer, commitment)| Some((old.index(dealer)?, commitment))).collect();
         let before = &old.view.constitution().commitment;
         let commitment = reshared_commitment(before, &dealings).map_err(|error| error.to_string())?;
         let message = ready(&old.view, old.change, &commitment);
-        Ok(Made::Shares(commitment, message))
+        Ok(KeyResult::Shares(commitment, message))
     }
 
     /// The share of the member whose rows of these dealers' dealings these are.
@@ -234,7 +239,7 @@ pub(super) fn ready(view: &View, change: Digest, commitment: &Commitment) -> Mes
     Message::Ready { cluster: view.cluster(), change, commitment: Digest::of(&commitment.to_bytes()) }
 }
 
-impl Made {
+impl KeyResult {
     /// What a share signs to show that it works.
     pub(super) fn message(&self) -> Message {
         match self {

@@ -40,7 +40,7 @@ impl fmt::Display for Step {
 
 /// Something that a member has yet to say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Awaited {
+pub struct AwaitedMessage {
     /// The index of the member.
     pub member: u16,
     /// What is awaited.
@@ -49,7 +49,7 @@ pub struct Awaited {
 
 /// Why an attempt can't finish any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Dead {
+pub enum AttemptFailure {
     /// Too many dealings are out.
     Dealings {
         /// f + 1, and 2 where there are two members. In a resharing as many as old shares make a token.
@@ -70,7 +70,7 @@ pub enum Dead {
     Key(String),
 }
 
-impl fmt::Display for Dead {
+impl fmt::Display for AttemptFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dealings { needed, left } => {
@@ -86,7 +86,7 @@ impl fmt::Display for Dead {
 
 /// What a member did that no honest member does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Misdeed {
+pub struct Misbehavior {
     /// In which attempt.
     pub attempt: u32,
     /// The index of the member.
@@ -190,11 +190,11 @@ pub struct Progress {
     /// How many more members have to say what the step is about. Openings are not counted: a step may wait for these alone.
     pub missing: usize,
     /// Who has yet to say what. Not all of them need to, if more take part than `q + f`.
-    pub awaited: Vec<Awaited>,
+    pub awaited: Vec<AwaitedMessage>,
     /// Why the attempt can't finish any more, if that is so. Then an operator may let another one begin.
-    pub dead: Option<Dead>,
+    pub dead: Option<AttemptFailure>,
     /// All misdeeds so far, those of older attempts too.
-    pub misdeeds: Vec<Misdeed>,
+    pub misdeeds: Vec<Misbehavior>,
     /// All complaints of this attempt.
     pub complaints: Vec<Complaint>,
 }

@@ -26,17 +26,17 @@
 //!
 //! - The new shares are of the old key, and any `q` of them make its tokens; old and new ones together make none (tests
 //!   `changes_give_new_shares_of_the_old_key`, `old_and_new_shares_never_combine`).
-//! - No new share can be had before the view has its token for which it was made ([`Kept::new_share`]; test
+//! - No new share can be had before the view has its token for which it was made ([`MemberSecrets::new_share`]; test
 //!   `a_new_share_stays_locked_until_its_view_begins`).
 //! - One lost share in a cluster that stands a fault stops nothing (test `who_lost_its_share_gets_a_new_one`).
 
 use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
 
-use super::attempt::Dealt;
-use super::plan::{Constant, Made, Plan, ready};
+use super::attempt::LoggedDealing;
+use super::plan::{DealtSecret, KeyResult, Plan, ready};
 use super::transcript::{self, Error};
-use super::{Action, Begin, Ceremony, Kept, Lost, Message, Progress, Refusal};
+use super::{Action, Begin, Ceremony, MemberError, MemberSecrets, Message, Progress, Refusal};
 use crate::cbor::{self, Reader, Writer};
 use crate::change::{self, ApprovedChange, Change};
 use crate::quorum::Quorum;
@@ -81,14 +81,14 @@ impl Resharing {
     ///
     /// # Errors
     ///
-    /// [`Lost`]: the member can't go on in this attempt, and says nothing more in it.
+    /// [`MemberError`]: the member can't go on in this attempt, and says nothing more in it.
     pub fn next<R: RngCore + CryptoRng>(
         &self,
         identity: &SigningKey,
         share: Option<&KeyShare>,
-        kept: Option<&Kept>,
+        kept: Option<&MemberSecrets>,
         rng: &mut R,
-    ) -> Result<Vec<Action>, Lost> {
+    ) -> Result<Vec<Action>, MemberError> {
         self.0.turn(identity, share, kept, rng)
     }
 
@@ -106,8 +106,8 @@ impl Resharing {
     /// theirs, that is why.
     pub fn without_share(&self) -> Vec<u16> {
         let dealings = self.0.attempt().map_or(&[][..], |attempt| &attempt.dealings);
-        let lost = |dealt: &&Dealt| {
-            self.0.plan.constant(dealt.dealer, &dealt.signed.payload().commitment) == Constant::Lost
+        let lost = |dealt: &&LoggedDealing| {
+            self.0.plan.constant(dealt.dealer, &dealt.signed.payload().commitment) == DealtSecret::Lost
         };
         dealings.iter().filter(lost).map(|dealt| dealt.dealer).collect()
     }
@@ -115,7 +115,7 @@ impl Resharing {
     /// The new shares, once `q + f` members have shown that theirs work.
     pub fn outcome(&self) -> Option<NewShares> {
         let attempt = self.0.attempt().filter(|attempt| attempt.token.is_some())?;
-        let Ok(Made::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
+        let Ok(KeyResult::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
         Some(NewShares { commitment: commitment.clone(), proofs: attempt.working().collect() })
     }
 }

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use super::certificate::{Certificate, Role};
 use super::fields::Fields;
-use super::{Error, Key, first, signature};
+use super::{Error, Key, level1, signature};
 use crate::ids::Timestamp;
 use crate::level::Level;
 
@@ -20,7 +20,7 @@ pub struct Anchor {
     subject: String,
     certificate: Certificate,
     /// What the first level reads of it, once somebody has asked.
-    first: OnceLock<Option<first::Anchor>>,
+    first: OnceLock<Option<level1::Anchor>>,
 }
 
 impl Anchor {
@@ -83,10 +83,10 @@ impl Anchor {
     }
 
     /// What the first level reads of it, if it takes it.
-    pub(super) fn first(&self) -> Option<&first::Anchor> {
+    pub(super) fn first(&self) -> Option<&level1::Anchor> {
         let read = || {
             self.certificate.check_role(Level::FIRST, 0, Role::Issuer).ok()?;
-            first::Anchor::parse(&self.der).ok()
+            level1::Anchor::parse(&self.der).ok()
         };
         self.first.get_or_init(read).as_ref()
     }

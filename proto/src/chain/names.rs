@@ -7,20 +7,20 @@ use x509_cert::name::Name;
 use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
-use super::first::{lengths, sets};
-use crate::shown;
+use super::level1::{lengths, sets};
+use crate::excerpt;
 
 /// A name as text (RFC 4514), or its beginning.
 pub(super) fn text(name: &[u8]) -> String {
     if lengths::check(name, 0, 0).is_ok()
         && let Ok(name) = Name::from_der(&sets::sort(name))
     {
-        return shown::start(&name);
+        return excerpt::start(&name);
     }
     let Ok(mut sets) = sets_of(name) else { return format!("#{}", hex::encode(shown_bytes(name))) };
     sets.reverse();
     let sets = sets.iter().map(|set| set.iter().map(Attribute::text).collect::<Vec<_>>().join("+"));
-    shown::plain(&sets.collect::<Vec<_>>().join(","))
+    excerpt::plain(&sets.collect::<Vec<_>>().join(","))
 }
 
 /// Whether a name begins with another one, or is it: a directory's subtree (RFC 5280 §4.2.1.10).

@@ -4,7 +4,7 @@ use super::certificate::Certificate;
 use super::fields::Fields;
 use super::{Anchor, Error, constraints, signature};
 use crate::ids::Timestamp;
-use crate::memo::Path;
+use crate::verify_cache::Path;
 
 /// The first anchor to which all certificates lead, each in its place. `parsed` is what each of them says by itself.
 pub(super) fn find(

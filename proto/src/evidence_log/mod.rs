@@ -8,7 +8,7 @@
 //!
 //! 1. one [`Header`]: of which cluster, which node, from where to where;
 //! 2. for each entry of the node's ledger an [`Entry`]: its leaves, the log after them, and the votes that the node has; and
-//!    right behind it, for each of its leaves, a [`Kept`]: what persons signed, and the token, as far as the node has
+//!    right behind it, for each of its leaves, a [`LeafRecord`]: what persons signed, and the token, as far as the node has
 //!    them;
 //! 3. one [`End`]: how far it goes, and the digest of all before it.
 //!
@@ -23,19 +23,19 @@
 
 mod error;
 mod file;
-mod found;
-mod once;
+mod findings;
 mod record;
 mod tokens;
+mod uniqueness;
 mod verdict;
 mod verifier;
 
 pub use error::{Error, Problem};
 pub use file::{Position, Reader, Writer, frame, split};
-pub use found::{Check, Counts, Finding, Findings, Mark, Verified, Vouched};
-pub use once::Seen;
-pub use record::{Ballot, EncodedToken, End, Entry, Header, Kept, Record, Unparsed};
-pub use tokens::{Refused, Tokens};
+pub use findings::{Check, Counts, Finding, Findings, Location, SignedRoot, Verified};
+pub use record::{Ballot, EncodedToken, End, Entry, Header, LeafRecord, RawLeafRecord, Record};
+pub use tokens::{InvalidToken, Tokens};
+pub use uniqueness::LeafSummary;
 pub use verdict::VerdictRecord;
 pub use verifier::Verifier;
 

@@ -82,7 +82,7 @@ pub type EncodedToken = [u8; Token::SIZE];
 
 /// What the node keeps of one leaf.
 #[derive(Clone, Debug)]
-pub struct Kept<T = Token> {
+pub struct LeafRecord<T = Token> {
     /// The leaf's index in the log.
     pub index: u64,
     /// The sender's NRO, as it came; none once it was dropped.
@@ -97,9 +97,9 @@ pub struct Kept<T = Token> {
     pub acknowledgements: Vec<Signed<Acknowledgement>>,
 }
 
-/// A [`Kept`] as its parts lie on the node's disk: it was checked before, and is not parsed to be written.
+/// A [`LeafRecord`] as its parts lie on the node's disk: it was checked before, and is not parsed to be written.
 #[derive(Clone, Copy, Debug)]
-pub struct Unparsed<'b> {
+pub struct RawLeafRecord<'b> {
     /// The leaf's index in the log.
     pub index: u64,
     /// The NRO.
@@ -137,7 +137,7 @@ pub enum Record<T = Token> {
     /// An entry.
     Entry(Entry),
     /// What is kept of a leaf.
-    Kept(Kept<T>),
+    Kept(LeafRecord<T>),
     /// The last.
     End(End),
 }
@@ -267,7 +267,7 @@ impl Entry {
     }
 }
 
-impl Unparsed<'_> {
+impl RawLeafRecord<'_> {
     /// Its one encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
@@ -285,11 +285,11 @@ impl Unparsed<'_> {
     }
 }
 
-impl Kept {
+impl LeafRecord {
     /// Its one encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
         let token = self.token.as_ref().map(Token::to_bytes);
-        Unparsed {
+        RawLeafRecord {
             index: self.index,
             nro: self.nro.as_deref(),
             evidence: self.evidence.as_deref(),
@@ -301,7 +301,7 @@ impl Kept {
     }
 }
 
-impl Kept<EncodedToken> {
+impl LeafRecord<EncodedToken> {
     fn parse(map: &mut cbor::Map, reader: &mut Reader<'_>) -> Result<Self, Problem> {
         map.key(reader, 1)?;
         let index = reader.uint()?;
@@ -400,9 +400,9 @@ impl Record<EncodedToken> {
             Self::Header(header) => Record::Header(header),
             Self::Entry(entry) => Record::Entry(entry),
             Self::End(end) => Record::End(end),
-            Self::Kept(Kept { index, nro, evidence, dropped, token, acknowledgements }) => {
+            Self::Kept(LeafRecord { index, nro, evidence, dropped, token, acknowledgements }) => {
                 let token = token.map(|token| Token::parse(&token)).transpose()?;
-                Record::Kept(Kept { index, nro, evidence, dropped, token, acknowledgements })
+                Record::Kept(LeafRecord { index, nro, evidence, dropped, token, acknowledgements })
             }
         })
     }
@@ -424,7 +424,7 @@ impl Record<EncodedToken> {
         }
         let record = match reader.uint()? {
             ENTRY => Self::Entry(Entry::parse(&mut map, &mut reader)?),
-            KEPT => Self::Kept(Kept::parse(&mut map, &mut reader)?),
+            KEPT => Self::Kept(LeafRecord::parse(&mut map, &mut reader)?),
             END => Self::End(End::parse(&mut map, &mut reader)?),
             found => {
                 let (what, expected) = ("the record's kind", "1 to 3");

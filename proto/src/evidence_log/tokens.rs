@@ -15,7 +15,7 @@ type Place = (usize, u64);
 
 /// A token that is not the cluster's for what it stands with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct InvalidToken {
     /// In which log.
     pub log: usize,
     /// The leaf's index.
@@ -57,7 +57,7 @@ impl Tokens {
     }
 
     /// Verifies all that wait; gives those that are wrong.
-    pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<Refused> {
+    pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidToken> {
         let (waiting, mut refused) = (std::mem::take(&mut self.waiting), Vec::new());
         self.known.clear();
         let signed: Vec<(Message, Token)> = waiting
@@ -70,7 +70,7 @@ impl Tokens {
         self.search(&signed, 0, rng, &mut wrong);
         for place in wrong {
             let Some((exchange, verdict, _, places)) = waiting.get(place) else { continue };
-            refused.extend(places.iter().map(|(log, index)| Refused {
+            refused.extend(places.iter().map(|(log, index)| InvalidToken {
                 log: *log,
                 index: *index,
                 exchange: *exchange,

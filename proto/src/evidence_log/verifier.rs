@@ -24,9 +24,10 @@
 
 use std::collections::HashMap;
 
-use super::once::Seen;
+use super::uniqueness::LeafSummary;
 use super::{
-    Check, Counts, End, Entry, Findings, Header, Kept, Mark, Record, Refused, Tokens, Verified, Vouched,
+    Check, Counts, End, Entry, Findings, Header, InvalidToken, LeafRecord, Location, Record, SignedRoot,
+    Tokens, Verified,
 };
 use crate::cose::{Payload, Signed};
 use crate::evidence;
@@ -53,9 +54,9 @@ pub struct Verifier<'t> {
     log: usize,
     pub(super) verified: Verified,
     entry: Option<Open>,
-    pub(super) seen: Vec<Seen>,
+    pub(super) seen: Vec<LeafSummary>,
     /// The last time at which statements are said to have been dropped, and whose.
-    dropped: Option<(Timestamp, Mark)>,
+    dropped: Option<(Timestamp, Location)>,
 }
 
 impl<'t> Verifier<'t> {
@@ -135,27 +136,27 @@ impl<'t> Verifier<'t> {
     }
 
     /// Takes the news that a token is wrong.
-    pub fn refuse(&mut self, refused: &Refused) {
-        let Refused { index, exchange, verdict, .. } = *refused;
+    pub fn refuse(&mut self, refused: &InvalidToken) {
+        let InvalidToken { index, exchange, verdict, .. } = *refused;
         if let Some(seen) = self.seen_at(index) {
             seen.token = false;
         }
-        let mark = Mark { sequence: None, index: Some(index), exchange: Some(exchange) };
+        let mark = Location { sequence: None, index: Some(index), exchange: Some(exchange) };
         let problem = format!("expected the cluster's token for {verdict}, found one that is not");
         self.verified.findings.add(Check::Token, mark, problem);
     }
 
-    fn seen_at(&mut self, index: u64) -> Option<&mut Seen> {
+    fn seen_at(&mut self, index: u64) -> Option<&mut LeafSummary> {
         let place = index.checked_sub(self.seen.first()?.index)?;
         self.seen.get_mut(usize::try_from(place).ok()?)
     }
 
-    pub(super) fn wrong(&mut self, check: Check, mark: Mark, problem: String) {
+    pub(super) fn wrong(&mut self, check: Check, mark: Location, problem: String) {
         self.verified.findings.add(check, mark, problem);
     }
 
     fn entry(&mut self, entry: Entry) {
-        let mark = Mark { sequence: Some(entry.sequence), ..Mark::default() };
+        let mark = Location { sequence: Some(entry.sequence), ..Location::default() };
         let (expected, found) = (self.verified.sequence.saturating_add(1), entry.sequence);
         if expected != found {
             self.wrong(Check::Order, mark, format!("expected entry {expected}, found entry {found}"));
@@ -167,7 +168,7 @@ impl<'t> Verifier<'t> {
         }
         let mut hashes = Vec::with_capacity(entry.leaves.len());
         for (leaf, index) in entry.leaves.iter().zip(self.verified.log.size()..) {
-            let mark = Mark { index: Some(index), exchange: Some(leaf.exchange), ..mark };
+            let mark = Location { index: Some(index), exchange: Some(leaf.exchange), ..mark };
             if leaf.round == Round::FIRST && leaf.time != time {
                 let problem = format!("expected the entry's time {time}, found {}", leaf.time);
                 self.wrong(Check::Order, mark, problem);
@@ -189,7 +190,7 @@ impl<'t> Verifier<'t> {
         self.verified.counts.leaves += entry.leaves.len() as u64;
         let certified = self.votes(&entry, &hashes, mark);
         let first = size.saturating_sub(entry.leaves.len() as u64);
-        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| Seen {
+        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| LeafSummary {
             exchange: leaf.exchange,
             index: first.saturating_add(place as u64),
             round: leaf.round,
@@ -203,7 +204,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// Counts the votes on an entry; says which of its leaves a quorum voted for.
-    fn votes(&mut self, entry: &Entry, hashes: &[Digest], mark: Mark) -> Vec<bool> {
+    fn votes(&mut self, entry: &Entry, hashes: &[Digest], mark: Location) -> Vec<bool> {
         let log = (self.verified.log.size(), self.verified.log.root());
         let (mut for_each, mut same) = (vec![0_usize; hashes.len()], 0);
         // Most members vote for the same leaves.
@@ -250,7 +251,7 @@ impl<'t> Verifier<'t> {
         let q = self.view.quorum().q();
         if same >= q {
             let (sequence, (size, root)) = (entry.sequence, log);
-            self.verified.vouched = Some(Vouched { sequence, size, root, members: same });
+            self.verified.vouched = Some(SignedRoot { sequence, size, root, members: same });
         }
         let certified: Vec<bool> = for_each.into_iter().map(|count| count >= q).collect();
         self.verified.counts.certified += certified.iter().filter(|certified| **certified).count() as u64;
@@ -275,7 +276,7 @@ impl<'t> Verifier<'t> {
         Ok(member.name.clone())
     }
 
-    fn kept(&mut self, kept: &Kept, tokens: &mut Tokens) {
+    fn kept(&mut self, kept: &LeafRecord, tokens: &mut Tokens) {
         // A reader lets none through without its entry.
         let Some(open) = &mut self.entry else { return };
         let (sequence, place) = (open.entry.sequence, open.place);
@@ -286,7 +287,7 @@ impl<'t> Verifier<'t> {
         open.place += 1;
         let first = self.verified.log.size().saturating_sub(open.hashes.len() as u64);
         let index = first.saturating_add(place as u64);
-        let mark = Mark { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
+        let mark = Location { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
         if kept.index != index {
             let problem = format!("expected what is kept of leaf {index}, found leaf {}", kept.index);
             self.wrong(Check::Order, mark, problem);
@@ -319,7 +320,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// Whether what persons signed is what the leaf rests on.
-    fn statements(&mut self, leaf: &Leaf, kept: &Kept) -> Result<(), String> {
+    fn statements(&mut self, leaf: &Leaf, kept: &LeafRecord) -> Result<(), String> {
         let Some(nro) = &kept.nro else {
             self.verified.counts.dropped += 1;
             let due = leaf.time.plus(self.view.parameters().retention);
@@ -368,7 +369,7 @@ impl<'t> Verifier<'t> {
                 "expected entry {sequence}, size {size} and root {root}, found entry {}, size {} and root {}",
                 end.sequence, end.log_size, end.log_root
             );
-            self.wrong(Check::End, Mark::default(), problem);
+            self.wrong(Check::End, Location::default(), problem);
         }
         let header = &self.verified.header;
         if (header.until, header.size) != (sequence, size) {
@@ -376,7 +377,7 @@ impl<'t> Verifier<'t> {
                 "the header says that it goes to entry {} and size {}, found the end at entry {sequence} and size {size}",
                 header.until, header.size
             );
-            self.wrong(Check::End, Mark::default(), problem);
+            self.wrong(Check::End, Location::default(), problem);
         }
     }
 

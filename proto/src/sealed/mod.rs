@@ -67,6 +67,9 @@ pub use stanza::{Stanza, inspect};
 use crate::ids::{Digest, ExchangeId};
 use crate::lock;
 
+/// The preferred name of [`Garbage`].
+pub type MalformedContent = Garbage;
+
 /// Why a sealed mail is refused, does not open, or could not be made.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -5,7 +5,7 @@ use std::io::Cursor;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{
-    Check, Entry, Error, Header, Kept, Problem, Reader, Record, Verified, Writer,
+    Check, Entry, Error, Header, LeafRecord, Problem, Reader, Record, Verified, Writer,
 };
 use fairpost_proto::ids::{ClusterId, Digest, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::Round;
@@ -25,7 +25,7 @@ fn entry(records: &mut [Record], number: usize) -> &mut Entry {
     entries.nth(number).unwrap()
 }
 
-fn kept(records: &mut [Record], number: usize) -> &mut Kept {
+fn kept(records: &mut [Record], number: usize) -> &mut LeafRecord {
     let mut all = records.iter_mut().filter_map(|record| match record {
         Record::Kept(kept) => Some(kept),
         _ => None,

@@ -10,7 +10,7 @@ use fairpost_proto::card::Card;
 use fairpost_proto::ceremony::{NewShares, ResharingTranscript, Transcript};
 use fairpost_proto::change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed};
-use fairpost_proto::entry::{self, Command, Demand, Entry, Head};
+use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::evidence::{self, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::grant::Grant;
@@ -98,7 +98,7 @@ fn an_entry(opens: bool) -> Vec<u8> {
     let world = world();
     let nro = world.nro(|_| {});
     let demand =
-        |verdict| Demand { verdict, nro: nro.bytes().to_vec(), evidence: world.answer(verdict, &nro) };
+        |verdict| PartyCommand { verdict, nro: nro.bytes().to_vec(), evidence: world.answer(verdict, &nro) };
     let mut commands: Vec<Command> = Verdict::ALL.map(demand).map(Command::Party).to_vec();
     commands.extend(opens.then(|| Command::Round(opening(world, &nro))));
     let batch = entry::write_batch(&commands);

@@ -6,7 +6,7 @@ use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::{
-    Ballot, End, Entry, Header, Kept, Reader, Record, Tokens, Verified, Verifier, Writer,
+    Ballot, End, Entry, Header, LeafRecord, Reader, Record, Tokens, Verified, Verifier, Writer,
 };
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -109,7 +109,7 @@ impl Logbook {
             let later = line.leaf.round > Round::FIRST;
             let acknowledgements =
                 if later { (0..3).map(|it| acknowledge(it, &line.leaf)).collect() } else { vec![] };
-            self.records.push(Record::Kept(Kept {
+            self.records.push(Record::Kept(LeafRecord {
                 index,
                 nro: Some(line.nro),
                 evidence: line.evidence,

@@ -16,7 +16,7 @@ use fairpost_proto::terms::{Fields, Terms};
 use fairpost_proto::threshold::{Commitment, KeyShare, Message, Token, combine, deal};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::vote::{Certificate, Vote};
 use rand::SeedableRng;
 use rand_chacha::ChaCha20Rng;
@@ -113,13 +113,13 @@ pub(crate) fn token_of(shares: &[KeyShare], message: &Message) -> Token {
 }
 
 /// A constitution with these members and this commitment.
-pub(crate) fn constitution(members: &[SigningKey], commitment: &Commitment, ca: &Authority) -> Constitution {
+pub(crate) fn constitution(members: &[SigningKey], commitment: &Commitment, ca: &Authority) -> ClusterConfig {
     let member = |(place, key): (usize, &SigningKey)| Member {
         name: format!("server-{}", place + 1),
         address: format!("server-{}.example.net:7443", place + 1),
         identity: key.verifying_key(),
     };
-    Constitution {
+    ClusterConfig {
         members: members.iter().enumerate().map(member).collect(),
         faults: 1,
         commitment: commitment.clone(),
@@ -191,7 +191,7 @@ impl World {
         self.genesis.cluster()
     }
 
-    pub(crate) fn constitution(&self) -> Constitution {
+    pub(crate) fn constitution(&self) -> ClusterConfig {
         constitution(&self.members, &self.commitment, &self.ca)
     }
 

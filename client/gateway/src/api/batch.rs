@@ -11,9 +11,9 @@ use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
-use super::hand_in::{from_fields, idempotency_key, json_limit, refused};
+use super::idempotency::{ApiResponse, RequestSeed, once};
 use super::problem::Problem;
-use super::repeats::{Answer, Attempt, once};
+use super::submit::{from_fields, idempotency_key, json_limit, refused};
 use super::{Shared, body};
 use crate::certify::{self, Original};
 use crate::model::{Key, MailObject, is_same};
@@ -73,7 +73,7 @@ pub(super) async fn send(
                 &Box::pin(certify::certify(&api.gateway, original)).await.map_err(refused)?,
             ));
         }
-        Answer::new(StatusCode::CREATED, None, &Batch { mails })
+        ApiResponse::new(StatusCode::CREATED, None, &Batch { mails })
     };
     once(&api.gateway, &key.owner, &headers, &received.digest, work).await
 }
@@ -84,7 +84,7 @@ async fn original(
     key: &Key,
     fields: &Value,
     index: usize,
-    mut attempt: Attempt,
+    mut attempt: RequestSeed,
 ) -> Result<Original, Problem> {
     let mut fields = fields.clone();
     if let Some(to) = fields.get_mut("to") {

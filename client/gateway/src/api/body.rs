@@ -21,7 +21,7 @@ const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 const SMALL: u64 = 64 * 1024;
 
 /// A request's body, on disk.
-pub(super) struct Received {
+pub(super) struct SpooledBody {
     /// The body, to be read from its start.
     pub(super) spool: Spool,
     /// What is the same when the same request comes again.
@@ -40,7 +40,7 @@ pub(super) async fn receive(
     uri: &Uri,
     body: Body,
     limit: u64,
-) -> Result<Received, Problem> {
+) -> Result<SpooledBody, Problem> {
     let too_large = || {
         let detail =
             format!("At most {limit} bytes are taken. Leave out attachments, or send a link to them.");
@@ -67,7 +67,7 @@ pub(super) async fn receive(
         spool.write_all(&chunk).map_err(Problem::internal)?;
     }
     spool.rewind().map_err(Problem::internal)?;
-    Ok(Received { spool, digest: hex::encode(digest.finalize()) })
+    Ok(SpooledBody { spool, digest: hex::encode(digest.finalize()) })
 }
 
 /// Takes a small JSON object.

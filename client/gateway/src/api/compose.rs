@@ -4,7 +4,7 @@
 //!
 //! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to the header
 //!   (`line_breaks_add_no_header_lines`).
-//! - The same fields and the same [`Attempt`] make the same bytes (`the_same_request_makes_the_same_mail`).
+//! - The same fields and the same [`RequestSeed`] make the same bytes (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
 use std::io::{Seek as _, Write as _};
@@ -23,10 +23,10 @@ use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
+use super::idempotency::RequestSeed;
 use super::options::NewFactor;
 use super::problem::Problem;
-use super::repeats::Attempt;
-use crate::certify::{Requested, Waiver};
+use crate::certify::{FactorWaiver, RequestedOptions};
 use crate::model::{Delay, domain};
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
@@ -87,7 +87,7 @@ pub(super) struct NewMail {
     /// If the mail has a second factor and the recipient a card, which is given up: `card` or `factor`. Else the mail
     /// is refused.
     #[schema(value_type = Option<String>, example = "card")]
-    waive: Option<Waiver>,
+    waive: Option<FactorWaiver>,
     /// Whether the sender gets notifications by mail. Without them she gets no opening, unless her domain's are kept.
     #[schema(example = false)]
     notify: Option<bool>,
@@ -123,7 +123,7 @@ struct Mailbox {
 }
 
 /// A mail that can be certified.
-pub(super) struct Composed {
+pub(super) struct ComposedMail {
     pub(super) sender: Address,
     pub(super) recipient: Address,
     pub(super) mail: Spool,
@@ -131,8 +131,8 @@ pub(super) struct Composed {
 
 impl NewMail {
     /// Takes the options out.
-    pub(super) fn requested(&mut self) -> Result<Requested, Problem> {
-        Ok(Requested {
+    pub(super) fn requested(&mut self) -> Result<RequestedOptions, Problem> {
+        Ok(RequestedOptions {
             days: self.days,
             reminders: self.reminders.take(),
             factor: self.factor.take().map(NewFactor::into_factor).transpose()?,
@@ -144,7 +144,7 @@ impl NewMail {
     }
 
     /// Writes the mail.
-    pub(super) fn compose(self, attempt: &Attempt) -> Result<Composed, Problem> {
+    pub(super) fn compose(self, attempt: &RequestSeed) -> Result<ComposedMail, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
         expect_line("subject", &self.subject)?;
         let seed = hex::encode(attempt.seed);
@@ -164,7 +164,7 @@ impl NewMail {
         let mut mail = Spool::new().map_err(Problem::internal)?;
         message.write_to(&mut mail).and_then(|()| mail.flush()).map_err(Problem::internal)?;
         mail.rewind().map_err(Problem::internal)?;
-        Ok(Composed { sender, recipient, mail })
+        Ok(ComposedMail { sender, recipient, mail })
     }
 }
 

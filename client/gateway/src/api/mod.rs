@@ -4,12 +4,12 @@
 //!
 //! | part | its job |
 //! |---|---|
-//! | `hand_in`, `batch` | takes mails, as fields or whole, for one recipient or several |
+//! | `submit`, `batch` | takes mails, as fields or whole, for one recipient or several |
 //! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; gives certificates and proofs; counts |
 //! | `webhooks`, `events` | manages the endpoints that hear what becomes of mails; lists and resends that |
 //! | [`keys`] | says whose mails a program may send and see |
-//! | `repeats` | does a request once that comes twice |
-//! | `description` | `/v1/openapi.json` |
+//! | `idempotency` | does a request once that comes twice |
+//! | `openapi` | `/v1/openapi.json` |
 //!
 //! It speaks plain HTTP: the provider's web server stands in front of it with TLS.
 //!
@@ -21,21 +21,21 @@
 mod batch;
 mod body;
 mod compose;
-mod description;
 mod events;
 mod evidence;
-mod hand_in;
-mod input;
+mod idempotency;
 pub mod keys;
-mod limits;
 mod mails;
+mod openapi;
 mod options;
 mod paging;
 mod problem;
-mod repeats;
+mod rate_limit;
+mod raw_message;
+mod submit;
+mod unexpected_input;
 mod usage;
 mod webhooks;
-mod whole_mail;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -56,9 +56,9 @@ use tracing::Instrument as _;
 
 use crate::Gateway;
 use crate::config::Api as Settings;
-use input::Input;
-use limits::Limits;
 use problem::{Code, Problem};
+use rate_limit::Limits;
+use unexpected_input::Input;
 
 /// So many mails are put together in memory at a time.
 const COMPOSING: usize = 4;
@@ -174,7 +174,7 @@ fn routes() -> Vec<Route> {
     ];
     const FILE: &[Code] = &[NotFound, NotReady];
     vec![
-        Route::new(Method::POST, "/v1/mails", post(hand_in::hand_in), MAIL).with_query().with_body(),
+        Route::new(Method::POST, "/v1/mails", post(submit::hand_in), MAIL).with_query().with_body(),
         Route::new(Method::GET, "/v1/mails", get(mails::list), &[InvalidField]).with_query(),
         Route::new(Method::GET, "/v1/mails/{id}", get(mails::show), &[NotFound]),
         Route::new(
@@ -217,7 +217,7 @@ fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound]),
         Route::new(Method::DELETE, "/v1/webhooks/{id}", delete(webhooks::remove), &[NotFound]),
         Route::open("/v1/problems/{code}", get(problem::explain), &[NotFound]),
-        Route::open("/v1/openapi.json", get(description::openapi), &[]),
+        Route::open("/v1/openapi.json", get(openapi::openapi), &[]),
     ]
 }
 

@@ -11,8 +11,8 @@ use rand::rngs::OsRng;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::idempotency::{ApiResponse, once};
 use super::problem::{Code, Problem};
-use super::repeats::{Answer, once};
 use super::{Shared, body};
 use crate::model::{Event, Key};
 use crate::store::webhooks::Endpoint;
@@ -135,7 +135,7 @@ pub(super) async fn add(
             return Err(Problem::new(Code::TooManyWebhooks, detail));
         }
         let location = Some(format!("/v1/webhooks/{}", endpoint.id));
-        Answer::new(StatusCode::CREATED, location, &Webhook::new(&endpoint, Some(secret.to_string())))
+        ApiResponse::new(StatusCode::CREATED, location, &Webhook::new(&endpoint, Some(secret.to_string())))
     };
     once(&api.gateway, &key.owner, &headers, &digest, work).await
 }
@@ -217,7 +217,7 @@ pub(super) async fn roll_secret(
         let secret = signature::new_secret();
         let encrypted = gateway.vault.encrypt(secret.as_bytes()).map_err(Problem::internal)?;
         gateway.webhooks.endpoints.roll_secret(&id, &encrypted, fairpost::now().plus(SECRET_OVERLAP)).await?;
-        Answer::new(StatusCode::OK, None, &Webhook::new(&endpoint, Some(secret.to_string())))
+        ApiResponse::new(StatusCode::OK, None, &Webhook::new(&endpoint, Some(secret.to_string())))
     };
     once(gateway, &key.owner, &headers, &format!("roll {id}"), work).await
 }

@@ -53,7 +53,7 @@ async fn released_data_is_saved_without_being_migrated() {
     let (directory, config) = released_gateway();
     let backup = directory.path().join("backup");
     let saved = Box::pin(save(&config, &backup)).await.unwrap();
-    assert_eq!(saved, Copied { mails: 10, files: 20, unencrypted_mails: 10, missing_files: vec![] });
+    assert_eq!(saved, BackupSummary { mails: 10, files: 20, unencrypted_mails: 10, missing_files: vec![] });
     let source = Database::inspect(&config.database()).await.unwrap().unwrap();
     assert_eq!(source.schema_version().await.unwrap(), 1);
 
@@ -73,7 +73,7 @@ async fn released_data_is_saved_without_being_migrated() {
 async fn gaps_and_overwrites_are_named() {
     let provider = Provider::new();
     let (config, backup) = (provider.config(NO_CARDS), provider.folder.path().join("backup"));
-    let error = |result: anyhow::Result<Copied>| result.unwrap_err().to_string();
+    let error = |result: anyhow::Result<BackupSummary>| result.unwrap_err().to_string();
     assert!(error(Box::pin(save(&config, &backup)).await).contains("no database"));
     let gateway = Gateway::open(config.clone()).await.unwrap();
     let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lost").await;

@@ -30,23 +30,23 @@
 //! configuration can name a directory; that one is waited for from the first mail on. A provider that gives up its directory answers 404
 //! for a month.
 
-mod folder;
+mod local;
 mod remote;
 
 use fairpost::{Address, Card};
 
 use crate::config::Cards as Sources;
 use crate::store::Store;
-use folder::CardFolder;
-use remote::Directories;
+use local::LocalCards;
+use remote::RemoteDirectories;
 
 /// Where cards are asked for.
 pub(crate) const PATH: &str = "/.well-known/fairpost/card";
 
 /// The cards of recipients who are no customers.
 pub struct Cards {
-    folder: CardFolder,
-    directories: Directories,
+    folder: LocalCards,
+    directories: RemoteDirectories,
 }
 
 impl Cards {
@@ -56,7 +56,10 @@ impl Cards {
     ///
     /// When a directory's address is malformed.
     pub fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
-        Ok(Self { folder: CardFolder::new(&sources.folder), directories: Directories::new(sources, store)? })
+        Ok(Self {
+            folder: LocalCards::new(&sources.folder),
+            directories: RemoteDirectories::new(sources, store)?,
+        })
     }
 
     /// The recipient's card, if it is trusted; none if the mail is to be sealed to the address alone. The card's

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost::{Address, Card, Span};
+use hashlink::LruCache;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, StatusCode, Url};
 
 use super::{PATH, Sources};
-use crate::internet::PublicAddresses;
 use crate::model::{address_hash, is_same};
-use crate::recent::Recent;
+use crate::ssrf::PublicAddresses;
 use crate::store::Store;
 
 /// So long a directory may take to answer: Postfix waits meanwhile.
@@ -28,10 +28,10 @@ const NONE_KEPT: Duration = Duration::from_secs(600);
 const SILENCE_KEPT: Duration = Duration::from_secs(300);
 /// How long after its last good answer a directory is waited for.
 const WAITED_FOR: Span = Span::from_seconds(30 * 86_400);
-/// How many answers, and silent domains, are in memory at least.
-const KEPT: usize = 5000;
+/// How many answers, and silent domains, are cached.
+const KEPT: usize = 10_000;
 
-pub(super) struct Directories {
+pub(super) struct RemoteDirectories {
     store: Store,
     /// Whether domains that the configuration does not name are asked.
     ask_providers: bool,
@@ -39,12 +39,12 @@ pub(super) struct Directories {
     named: BTreeMap<String, Url>,
     to_named: Client,
     to_public: Client,
-    answers: Mutex<Recent<String, (Instant, Option<Card>)>>,
+    answers: Mutex<LruCache<String, (Instant, Option<Card>)>>,
     /// Which domains' directories did not answer, when and why.
-    silent: Mutex<Recent<String, (Instant, Arc<str>)>>,
+    silent: Mutex<LruCache<String, (Instant, Arc<str>)>>,
 }
 
-impl Directories {
+impl RemoteDirectories {
     pub(super) fn new(sources: &Sources, store: &Store) -> anyhow::Result<Self> {
         let named = sources.directories.iter().map(|(domain, address)| {
             let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
@@ -66,8 +66,8 @@ impl Directories {
             named: named.collect::<anyhow::Result<_>>()?,
             to_named: client().build()?,
             to_public: client().https_only(true).dns_resolver(Arc::new(PublicAddresses)).build()?,
-            answers: Mutex::new(Recent::new(KEPT)),
-            silent: Mutex::new(Recent::new(KEPT)),
+            answers: Mutex::new(LruCache::new(KEPT)),
+            silent: Mutex::new(LruCache::new(KEPT)),
         })
     }
 
@@ -78,7 +78,7 @@ impl Directories {
         is_believed: impl Fn(&Card) -> bool,
     ) -> anyhow::Result<Option<Card>> {
         let key = address.as_str().to_ascii_lowercase();
-        if let Some((at, card)) = lock(&self.answers).get(&key) {
+        if let Some((at, card)) = lock(&self.answers).get(&key).cloned() {
             let kept = if card.is_some() { CARD_KEPT } else { NONE_KEPT };
             if at.elapsed() < kept {
                 return Ok(card.filter(is_believed));
@@ -88,20 +88,20 @@ impl Directories {
         if !self.ask_providers && !self.named.contains_key(domain) {
             return Ok(None);
         }
-        let silent = lock(&self.silent).get(&domain.to_owned());
+        let silent = lock(&self.silent).get(domain).cloned();
         if let Some((_, why)) = silent.filter(|(at, _)| at.elapsed() < SILENCE_KEPT) {
             return self.without_answer(domain, &why).await;
         }
         match self.ask(domain, address).await {
             Ok(card) => {
-                lock(&self.answers).put(key.clone(), (Instant::now(), card.clone()));
+                lock(&self.answers).insert(key.clone(), (Instant::now(), card.clone()));
                 let believed = card.filter(is_believed);
                 self.store.record_directory(domain, believed.is_some(), fairpost::now()).await?;
                 Ok(believed)
             }
             Err(error) => {
                 let why = format!("{error:#}");
-                lock(&self.silent).put(domain.to_owned(), (Instant::now(), why.as_str().into()));
+                lock(&self.silent).insert(domain.to_owned(), (Instant::now(), why.as_str().into()));
                 self.without_answer(domain, &why).await
             }
         }
@@ -163,7 +163,7 @@ mod tests {
     async fn a_domain_with_a_directory_is_waited_for() {
         let provider = Provider::new();
         let gateway = provider.gateway().await;
-        let directories = Directories::new(&Sources::default(), &gateway.store).unwrap();
+        let directories = RemoteDirectories::new(&Sources::default(), &gateway.store).unwrap();
         let silent = |domain| directories.without_answer(domain, "timed out");
         assert!(silent("example.net").await.unwrap().is_none());
         // That there is no card is no proof of a directory: any web server says so.

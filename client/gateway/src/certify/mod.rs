@@ -32,8 +32,8 @@ use tokio::task::spawn_blocking;
 use crate::Gateway;
 use crate::files::Content;
 use crate::model::{Delivery, Mail, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
-pub use options::{OptionName, Requested, Waiver};
-use original::Examined;
+pub use options::{FactorWaiver, OptionName, RequestedOptions};
+use original::ValidatedMail;
 pub use refusal::{Refusal, Status};
 
 /// A mail that a customer wants certified, for one recipient.
@@ -48,7 +48,7 @@ pub struct Original<M = Spool> {
     /// The code of the sender's language; none: what the mail says, else that of the configuration.
     pub language: Option<String>,
     /// The options that were given beside the mail.
-    pub requested: Requested,
+    pub requested: RequestedOptions,
     /// What a program calls this mail, to hand it in again without sending it twice. Unique to its customer.
     pub key: Option<String>,
     /// The largest size in bytes; none: `submission.max_bytes`.
@@ -63,7 +63,7 @@ impl<M> Original<M> {
             recipient,
             mail,
             language: None,
-            requested: Requested::default(),
+            requested: RequestedOptions::default(),
             key: None,
             max_bytes: None,
         }
@@ -104,7 +104,10 @@ pub(crate) async fn check(gateway: &Gateway, original: Original) -> Result<(), R
     Box::pin(plan(gateway, &mut examined)).await.map(drop)
 }
 
-async fn examine(gateway: &Gateway, original: Original<impl Into<Content>>) -> Result<Examined, Refusal> {
+async fn examine(
+    gateway: &Gateway,
+    original: Original<impl Into<Content>>,
+) -> Result<ValidatedMail, Refusal> {
     let Original { sender, recipient, mail, language, requested, key, max_bytes } = original;
     let original = Original { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
     let (config, texts) = (gateway.config.clone(), gateway.texts.clone());
@@ -119,7 +122,7 @@ struct Plan {
     card: Option<Card>,
 }
 
-async fn plan(gateway: &Gateway, examined: &mut Examined) -> Result<Plan, Refusal> {
+async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, Refusal> {
     let (requested, recipient) = (std::mem::take(&mut examined.requested), &examined.recipient);
     let resolved =
         requested.resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)?;
@@ -131,11 +134,11 @@ async fn plan(gateway: &Gateway, examined: &mut Examined) -> Result<Plan, Refusa
     };
     let needs_factor = options.factor.is_some() || resolved.missing_factor.is_some();
     let card = match resolved.waive {
-        Some(Waiver::Card) if needs_factor => None,
+        Some(FactorWaiver::Card) if needs_factor => None,
         _ => find_card(gateway, recipient).await.context("the recipient's card")?,
     };
     match (&card, resolved.waive, resolved.missing_factor) {
-        (Some(_), Some(Waiver::Factor), _) => options.factor = None,
+        (Some(_), Some(FactorWaiver::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
                 "{recipient} has a key of his own, with which he would accept without the second factor. Set this \
@@ -199,8 +202,12 @@ async fn signer(
 }
 
 /// Seals the mail, and stores its files. Also returns the recipient's identity, if it is for this mail alone.
-async fn seal(gateway: &Gateway, examined: Examined, plan: Plan) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
-    let Examined { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
+async fn seal(
+    gateway: &Gateway,
+    examined: ValidatedMail,
+    plan: Plan,
+) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
+    let ValidatedMail { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
     let cluster = gateway.clusters.choose()?;
     let identity = gateway.customers.identity(&sender).await.context("the sender's identity")?;
     // As it stands in the identity, which may have other capital letters.

@@ -20,7 +20,7 @@ const MAX_METADATA_VALUE_CHARS: usize = 500;
 
 /// What a sender asks for. What is not set comes from the mail's header, else from the configuration.
 #[derive(Debug, Default)]
-pub struct Requested {
+pub struct RequestedOptions {
     /// How many days the recipient has to accept.
     pub days: Option<u32>,
     /// When reminders go out.
@@ -28,7 +28,7 @@ pub struct Requested {
     /// The second factor. An empty passphrase has the gateway choose one.
     pub factor: Option<Factor>,
     /// What gives way if a mail has a second factor and its recipient a card.
-    pub waive: Option<Waiver>,
+    pub waive: Option<FactorWaiver>,
     /// Whether the sender gets notifications by mail.
     pub notify: Option<bool>,
     /// The sender's own reference.
@@ -40,7 +40,7 @@ pub struct Requested {
 /// A recipient's own key and a second factor exclude each other. This one is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Waiver {
+pub enum FactorWaiver {
     /// The mail is sealed to a one-time key, and opens on this gateway's pages.
     Card,
     /// The mail is sealed to the card, without a second factor.
@@ -75,15 +75,15 @@ impl OptionName {
 }
 
 /// What is settled for a mail before its recipient's card is known.
-pub(super) struct Resolved {
+pub(super) struct ResolvedOptions {
     pub(super) lifetime: Span,
-    pub(super) waive: Option<Waiver>,
+    pub(super) waive: Option<FactorWaiver>,
     pub(super) options: MailOptions,
     /// Why the factor that the sender's domain requires can't be had. It counts unless the factor is waived.
     pub(super) missing_factor: Option<Refusal>,
 }
 
-impl Requested {
+impl RequestedOptions {
     /// Adds what the mail's header asks for. A misspelt field is refused: it may have been meant to protect the mail.
     pub(super) fn with_header(mut self, header: &Header) -> Result<Self, Refusal> {
         let (mut seen, mut has_factor) = (Vec::new(), false);
@@ -136,8 +136,8 @@ impl Requested {
                     .ok_or("write it as NAME; claim=value; claim=value")?;
                 self.factor.get_or_insert(Factor::Oidc { provider, claims });
             }
-            (WAIVE, "card") => _ = self.waive.get_or_insert(Waiver::Card),
-            (WAIVE, "factor") => _ = self.waive.get_or_insert(Waiver::Factor),
+            (WAIVE, "card") => _ = self.waive.get_or_insert(FactorWaiver::Card),
+            (WAIVE, "factor") => _ = self.waive.get_or_insert(FactorWaiver::Factor),
             (WAIVE, _) => return Err("it must be card or factor".to_owned()),
             (NOTIFY, "yes" | "no") => _ = self.notify.get_or_insert(word == "yes"),
             (NOTIFY, _) => return Err("it must be yes or no".to_owned()),
@@ -153,7 +153,7 @@ impl Requested {
         max_days: u32,
         sender: &Address,
         recipient: &Address,
-    ) -> Result<Resolved, Refusal> {
+    ) -> Result<ResolvedOptions, Refusal> {
         let days = self.days.or_else(|| config.setting(sender, |profile| profile.days));
         if days.is_some_and(|days| !(1..=max_days).contains(&days)) {
             return Err(DAYS.refuse(format!("the recipient can have 1 to {max_days} days to accept")));
@@ -200,7 +200,7 @@ impl Requested {
         let (reference, metadata) = (self.reference, self.metadata);
         let options =
             MailOptions { reminders, factor, is_silent, reference, metadata, ..MailOptions::default() };
-        Ok(Resolved { lifetime, waive: self.waive, options, missing_factor })
+        Ok(ResolvedOptions { lifetime, waive: self.waive, options, missing_factor })
     }
 }
 

@@ -8,7 +8,7 @@ use mail_parser::Message;
 use sha2::{Digest as _, Sha256};
 
 use super::header::{self, Header, one_line};
-use super::options::{Requested, display_name};
+use super::options::{RequestedOptions, display_name};
 use super::{Original, Refusal};
 use crate::config::Config;
 use crate::config::MAX_BYTES;
@@ -21,12 +21,12 @@ use crate::smtp::MARK;
 pub(super) type Draft = AnyDraft<Content>;
 
 /// An original that may be sealed.
-pub(super) struct Examined {
+pub(super) struct ValidatedMail {
     pub(super) sender: Address,
     pub(super) recipient: Address,
     pub(super) draft: Draft,
     pub(super) language: String,
-    pub(super) requested: Requested,
+    pub(super) requested: RequestedOptions,
     /// None if it imitates an address.
     pub(super) sender_name: Option<String>,
     pub(super) reply_to: Option<Address>,
@@ -42,7 +42,7 @@ pub(super) fn examine(
     config: &Config,
     texts: &Catalog,
     original: Original<Content>,
-) -> Result<Examined, Refusal> {
+) -> Result<ValidatedMail, Refusal> {
     let Original { sender, recipient, mut mail, language, key, max_bytes, requested } = original;
     if !config.is_customer(&sender) {
         return Err(Refusal::NoCustomer { sender });
@@ -85,7 +85,7 @@ pub(super) fn examine(
     let said = said.into_iter().find_map(|name| texts.accepted(&header.last(name)));
     let name = parsed.from().and_then(|from| from.first()?.name()).unwrap_or_default();
     let reply_to = parsed.reply_to().and_then(|reply_to| address::read(reply_to.first()?.address()?).ok());
-    Ok(Examined {
+    Ok(ValidatedMail {
         language: language.unwrap_or_else(|| said.unwrap_or(texts.get(&config.language)).code().to_owned()),
         requested,
         sender_name: display_name(name, &sender),

@@ -9,7 +9,7 @@ use fairpost::{Trust, trust};
 use tokio::time::timeout;
 
 use super::{Check, Finding, Level};
-use crate::authority::{self, Certified};
+use crate::ca::{self, CaRole};
 use crate::config::{self, Config};
 
 /// A domain that is nobody's (RFC 2606), and that no authority is bound to.
@@ -29,7 +29,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         };
         checks.push(reached(check, cluster, &trust, patience).await);
         checks.extend(
-            authority::all(config)
+            ca::all(config)
                 .map(|(certified, folder)| believes(config, &cluster.name, &trust, certified, folder)),
         );
     }
@@ -62,21 +62,21 @@ async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, pat
 }
 
 /// Whether the cluster believes whom an authority certifies: all whom it is for, and no others.
-fn believes(config: &Config, name: &str, trust: &Trust, certified: Certified, folder: &Path) -> Finding {
+fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folder: &Path) -> Finding {
     let (check, key) = (Check { name: "authority in the cluster's view", subject: name }, certified.key());
-    let at = |domain: &str| authority::is_believed(domain, folder, trust, fairpost::now());
+    let at = |domain: &str| ca::is_believed(domain, folder, trust, fairpost::now());
     let refused = config.customers.iter().find_map(|domain| at(domain).err());
     match (certified, refused, at(ELSEWHERE).is_ok()) {
         (_, Some(error), _) => check.fails(
             format!("{key}: {error:#}"),
             "only the cluster's authorities count, each for its domains: its operators add one by `fairpostctl authority add`",
         ),
-        (Certified::Customers, None, true) => check.is(
+        (CaRole::Customers, None, true) => check.is(
             Level::Note,
             format!("it believes {key} for any address, so whoever has its key can write in anybody's name"),
             "take one that is bound to the customers' domains: `fairpostctl ca init --domain`",
         ),
-        (Certified::Recipients, None, false) => check.is(
+        (CaRole::Recipients, None, false) => check.is(
             Level::Warning,
             format!("{key} is bound to domains: recipients elsewhere can't accept without a card"),
             "take one that is not bound",

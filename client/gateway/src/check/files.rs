@@ -6,14 +6,14 @@ use std::path::Path;
 use super::{Check, Finding, Level, there};
 
 use crate::vault::Vault;
-use crate::{Config, authority, this_machine};
+use crate::{Config, ca, localhost};
 
 /// An authority whose certificate ends within so many days is to be replaced: clusters that know the next one take a while.
 const SOON: u64 = 180;
 
 pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let mut checks = vec![keys(config), recovery(config)];
-    checks.extend(authority::all(config).map(|(certified, folder)| ends(config, certified, folder)));
+    checks.extend(ca::all(config).map(|(certified, folder)| ends(config, certified, folder)));
     checks.push(data(config));
     if checks.last().is_some_and(|data| data.level <= Level::Note) {
         checks.extend(super::database::look(config).await);
@@ -47,10 +47,10 @@ fn recovery(config: &Config) -> Finding {
     check.ok(format!("{} more keys open the secrets in the database", config.recovery.len()))
 }
 
-fn ends(config: &Config, certified: authority::Certified, folder: &Path) -> Finding {
+fn ends(config: &Config, certified: ca::CaRole, folder: &Path) -> Finding {
     let check = Check { name: "authority", subject: certified.key() };
     let now = fairpost::now();
-    let end = match authority::end(config, folder, now) {
+    let end = match ca::end(config, folder, now) {
         Ok(end) => end,
         Err(error) => {
             let advice = "it takes ca.crt and ca.key (mode 0600); `fairpostctl ca init` makes an authority for a new cluster";
@@ -75,7 +75,7 @@ fn data(config: &Config) -> Finding {
     let Ok(found) = std::fs::metadata(folder) else {
         return check.fails("it can't be looked at", "run this command as the gateway's user");
     };
-    if Some(found.uid()) != this_machine::user() {
+    if Some(found.uid()) != localhost::user() {
         let advice = "look as the gateway's user, who owns the database: `runuser -u fairpost -- fairpost-gateway check …`";
         return check.is(Level::Warning, format!("{} belongs to somebody else", folder.display()), advice);
     }

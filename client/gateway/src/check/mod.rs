@@ -12,7 +12,7 @@
 //! | `clusters` | whether they are reached, and whether this machine's clock agrees |
 //! | `services` | texts and logos; whether a seal can be made; whether OpenID providers answer |
 //! | `ports` | whether the gateway serves, or could; whether Postfix takes what it sends |
-//! | `names` | the names in links, and the certificates of the web server before the pages |
+//! | `public_urls` | the names in links, and the certificates of the web server before the pages |
 //! | `postfix` | whether its configuration leads mails through the gateway, and not in a circle |
 //! | `milters` | whether what signs the gateway's mails answers, and signs no stranger's |
 
@@ -21,9 +21,9 @@ mod clusters;
 mod database;
 mod files;
 mod milters;
-mod names;
 mod ports;
 mod postfix;
+mod public_urls;
 mod services;
 
 use std::path::{Path, PathBuf};
@@ -139,7 +139,7 @@ impl Report {
 
 /// What to look at.
 #[derive(Clone, Debug)]
-pub struct Subject {
+pub struct CheckOptions {
     /// The gateway's configuration.
     pub config: PathBuf,
     /// The folder of Postfix's configuration, if it is not Postfix's own choice.
@@ -149,7 +149,7 @@ pub struct Subject {
 }
 
 /// Looks at all of it.
-pub async fn run(subject: &Subject) -> Report {
+pub async fn run(subject: &CheckOptions) -> Report {
     let name = subject.config.display().to_string();
     let check = Check { name: "configuration", subject: &name };
     let config = match Config::read(&subject.config) {
@@ -165,7 +165,7 @@ pub async fn run(subject: &Subject) -> Report {
     checks.extend(clusters::look(&config, subject.patience).await);
     checks.extend(Box::pin(services::look(&config, subject.patience)).await);
     checks.extend(ports::look(&config, subject.patience).await);
-    checks.extend(names::look(&config, subject.patience).await);
+    checks.extend(public_urls::look(&config, subject.patience).await);
     checks.extend(postfix::look(&config, subject.postfix.as_deref(), subject.patience).await);
     Report::new(checks)
 }

@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 use super::{Check, Finding, Level};
 use crate::Config;
-use crate::run::Part;
+use crate::run::Component;
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = Vec::new();
-    for part in Part::ALL {
+    for part in Component::ALL {
         if let Some(address) = part.address(config) {
             checks.push(own(Check { name: "port", subject: part.key() }, address, patience).await);
         }

@@ -6,7 +6,7 @@ use fairpost_gateway::model::Key;
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
-use super::show::{Form, print};
+use super::output::{OutputFormat, print};
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON form.
@@ -14,13 +14,13 @@ const VERSION: u32 = 1;
 
 /// Keys with which customers' programs send mails over HTTP.
 #[derive(Debug, Subcommand)]
-pub(super) enum Verb {
+pub(super) enum Subcommands {
     New(New),
     List(List),
     Remove(Remove),
 }
 
-impl Verb {
+impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         match self {
             Self::New(verb) => verb.run(),
@@ -62,7 +62,7 @@ pub(super) struct List {
     #[command(flatten)]
     config: Configured,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Debug, Serialize)]

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost_gateway::backup::{self, Copied};
+use fairpost_gateway::backup::{self, BackupSummary};
 use serde::Serialize;
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON form.
@@ -24,7 +24,7 @@ pub(super) struct Backup {
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 impl Backup {
@@ -46,7 +46,7 @@ pub(super) struct Restore {
     #[arg(value_name = "DIR")]
     backup: PathBuf,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 impl Restore {
@@ -60,10 +60,10 @@ impl Restore {
 struct Report {
     version: u32,
     #[serde(flatten)]
-    copied: Copied,
+    copied: BackupSummary,
 }
 
-fn show(form: Form, verb: &str, copied: Copied) -> anyhow::Result<Exit> {
+fn show(form: OutputFormat, verb: &str, copied: BackupSummary) -> anyhow::Result<Exit> {
     let report = Report { version: VERSION, copied };
     form.print(&report, |Report { copied, .. }| {
         let mut text = format!("{verb} {} mails and {} files\n", copied.mails, copied.files);

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use fairpost_gateway::check::{self, Level, Subject};
+use fairpost_gateway::check::{self, CheckOptions, Level};
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
 /// Find what is wrong: configuration, keys, authorities, clusters, database, ports, names, certificates, Postfix.
@@ -27,12 +27,12 @@ pub(super) struct Check {
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=300))]
     timeout: u64,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 impl Check {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let subject = Subject {
+        let subject = CheckOptions {
             config: self.config.config,
             postfix: self.postfix,
             patience: Duration::from_secs(self.timeout),

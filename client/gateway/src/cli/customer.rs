@@ -14,7 +14,7 @@ use fairpost_gateway::Gateway;
 use fairpost_gateway::store::customers::Customer;
 use serde::Serialize;
 
-use super::show::{Form, print};
+use super::output::{OutputFormat, print};
 use super::{Configured, Exit, block_on, create_secret};
 
 /// The version of the JSON form.
@@ -22,14 +22,14 @@ const VERSION: u32 = 1;
 
 /// Customers' identities: made at their first mail, renewed by themselves.
 #[derive(Debug, Subcommand)]
-pub(super) enum Verb {
+pub(super) enum Subcommands {
     List(List),
     Export(Export),
     Replace(Replace),
     Remove(remove::Remove),
 }
 
-impl Verb {
+impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         match self {
             Self::List(verb) => verb.run(),
@@ -47,7 +47,7 @@ pub(super) struct List {
     #[command(flatten)]
     config: Configured,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Debug, Serialize)]

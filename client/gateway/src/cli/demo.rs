@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost_gateway::demo::{self, Form};
+use fairpost_gateway::demo::{self, DemoMode};
 
-use super::show::print;
+use super::output::print;
 use super::{Exit, block_on};
 
 /// Try it out: all parts on this machine, with a cluster and a mail server of their own.
@@ -24,7 +24,7 @@ pub(super) struct Demo {
 
 impl Demo {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let form = if self.story { Form::Story } else { Form::Browser };
+        let form = if self.story { DemoMode::Story } else { DemoMode::Browser };
         // Whoever closed standard output has seen enough.
         let tell = |text: &str| drop(print(&format!("{text}\n")));
         block_on(Box::pin(demo::run(self.dir, form, tell)))?;

@@ -7,13 +7,13 @@ use clap::Args;
 use fairpost::Timestamp;
 use fairpost_gateway::Gateway;
 use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::export::{Exported, export};
+use fairpost_gateway::export::{ExportSummary, export};
 use fairpost_gateway::model::parse_time;
 use fairpost_gateway::store::listing::MailFilter;
 use fairpost_gateway::store::usage::{self, is_month};
 use serde::Serialize;
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON forms.
@@ -43,14 +43,14 @@ pub(super) struct Export {
     #[arg(long)]
     without_content: bool,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Serialize)]
 struct ExportReport {
     version: u32,
     #[serde(flatten)]
-    exported: Exported,
+    exported: ExportSummary,
 }
 
 impl Export {
@@ -85,7 +85,7 @@ pub(super) struct Usage {
     #[arg(long)]
     month: Option<String>,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Serialize)]

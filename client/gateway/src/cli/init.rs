@@ -6,7 +6,7 @@ use clap::Args;
 use fairpost_gateway::init::{self, Setup};
 
 use super::Exit;
-use super::show::print;
+use super::output::print;
 
 /// Make keys and a configuration for a domain, and print the Postfix lines and DNS records.
 #[derive(Debug, Args)]

@@ -4,16 +4,16 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::show::print;
+use super::output::print;
 use super::{Exit, create_secret};
 
 /// The key that opens the secrets in the database.
 #[derive(Debug, Subcommand)]
-pub(super) enum Verb {
+pub(super) enum Subcommands {
     New(New),
 }
 
-impl Verb {
+impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         match self {
             Self::New(verb) => verb.run(),

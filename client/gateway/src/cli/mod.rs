@@ -8,9 +8,9 @@ mod demo;
 mod export;
 mod init;
 mod key;
+mod output;
 mod run;
 mod shell;
-mod show;
 mod status;
 mod texts;
 
@@ -54,11 +54,11 @@ enum Command {
     Usage(export::Usage),
     Texts(texts::Texts),
     #[command(subcommand)]
-    Customer(customer::Verb),
+    Customer(customer::Subcommands),
     #[command(subcommand)]
-    ApiKey(api_key::Verb),
+    ApiKey(api_key::Subcommands),
     #[command(subcommand)]
-    Key(key::Verb),
+    Key(key::Subcommands),
     Completions(shell::Completions),
     Man(shell::Man),
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
 
-use super::show::print;
+use super::output::print;
 use super::{Arguments, Exit};
 
 /// What the manual says of variables that belong to no option.

@@ -6,7 +6,7 @@ use fairpost_gateway::model::{self, Mail};
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON form.
@@ -28,7 +28,7 @@ pub(super) struct Status {
     #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     mails: u32,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Debug, Default, Serialize)]

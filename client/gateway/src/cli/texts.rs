@@ -6,7 +6,7 @@ use fairpost::certificate::Language;
 use fairpost_gateway::i18n::built_in_file;
 
 use super::Exit;
-use super::show::print;
+use super::output::print;
 
 /// Print the built-in texts of mails, pages and certificates, to override or translate them.
 #[derive(Debug, Args)]

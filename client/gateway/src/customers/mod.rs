@@ -20,18 +20,18 @@ use anyhow::{Context as _, ensure};
 use fairpost::{Address, Identity, Timestamp};
 use fairpost_proto::ids::KeyId;
 use futures::future::join_all;
+use hashlink::LruCache;
 use tokio::task::spawn_blocking;
 
 use crate::clusters::Clusters;
 use crate::config::Config;
-use crate::recent::Recent;
 use crate::store::Store;
 use crate::store::customers::Customer;
 use crate::vault::Vault;
 use registrar::Registrar;
 
-/// How many identities are cached at least: a few kilobytes each.
-const CACHED: usize = 1000;
+/// How many identities are cached: a few kilobytes each.
+const CACHED: usize = 2000;
 /// How long the clusters' word counts that a certificate is not revoked: enough for the mails of a batch to share it.
 const REVOCATION_TTL: Duration = Duration::from_millis(200);
 /// So many customers are listed at a time.
@@ -44,7 +44,7 @@ pub struct Customers {
     clusters: Arc<Clusters>,
     registrar: Arc<Registrar>,
     /// By their encrypted form, so that a change by another process counts at once.
-    cache: Mutex<Recent<Vec<u8>, Arc<Cached>>>,
+    cache: Mutex<LruCache<Vec<u8>, Arc<Cached>>>,
 }
 
 struct Cached {
@@ -74,7 +74,7 @@ impl Customers {
             registrar.check(config, fairpost::now())?;
         }
         let (config, registrar, cache) =
-            (config.clone(), Arc::new(registrar), Mutex::new(Recent::new(CACHED)));
+            (config.clone(), Arc::new(registrar), Mutex::new(LruCache::new(CACHED)));
         Ok(Self { config, store, clusters, registrar, cache })
     }
 
@@ -264,12 +264,12 @@ impl Customers {
 
     fn open(&self, encrypted: &Vec<u8>) -> anyhow::Result<Arc<Cached>> {
         let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(cached) = cache().get(encrypted) {
+        if let Some(cached) = cache().get(encrypted).cloned() {
             return Ok(cached);
         }
         let identity = Arc::new(self.registrar.decrypt(encrypted)?);
         let cached = Arc::new(Cached { identity, checked: tokio::sync::Mutex::default() });
-        cache().put(encrypted.clone(), Arc::clone(&cached));
+        cache().insert(encrypted.clone(), Arc::clone(&cached));
         Ok(cached)
     }
 }

@@ -12,7 +12,7 @@ const MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// A mail in somebody's mailbox.
 #[derive(Clone, Debug)]
-pub(super) struct Received {
+pub(super) struct StoredMail {
     /// Whose.
     pub(super) recipient: String,
     /// The mail.
@@ -21,7 +21,7 @@ pub(super) struct Received {
 
 /// All mailboxes.
 pub(super) struct Mailboxes {
-    all: Mutex<Vec<Received>>,
+    all: Mutex<Vec<StoredMail>>,
     /// How many mails have come.
     count: watch::Sender<usize>,
 }
@@ -32,12 +32,12 @@ impl Mailboxes {
     }
 
     /// All mails, the oldest first.
-    pub(super) fn all(&self) -> Vec<Received> {
+    pub(super) fn all(&self) -> Vec<StoredMail> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// A recipient's mails, the oldest first, each with its place among all.
-    pub(super) fn of(&self, recipient: &str) -> Vec<(usize, Received)> {
+    pub(super) fn of(&self, recipient: &str) -> Vec<(usize, StoredMail)> {
         let all = self.all().into_iter().enumerate();
         all.filter(|(_, received)| received.recipient.eq_ignore_ascii_case(recipient)).collect()
     }
@@ -59,7 +59,7 @@ impl Mailboxes {
     fn add(&self, recipients: Vec<String>, mail: Vec<u8>) {
         let mail: Arc<[u8]> = mail.into();
         let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-        all.extend(recipients.into_iter().map(|recipient| Received { recipient, mail: Arc::clone(&mail) }));
+        all.extend(recipients.into_iter().map(|recipient| StoredMail { recipient, mail: Arc::clone(&mail) }));
         let count = all.len();
         drop(all);
         self.count.send_replace(count);

@@ -6,18 +6,18 @@
 //! | `postfix` | a Postfix with a configuration and a queue of its own; where there is none, mails go to the gateway directly |
 //! | `mailboxes` | takes the mails that go out, and keeps them |
 //! | `pages` | Anna's form to send, and everybody's mailbox |
-//! | `story` | the same without a browser |
+//! | `scripted` | the same without a browser |
 //!
 //! # Guarantees
 //!
 //! Nothing listens anywhere but on loopback addresses, no mail leaves the machine, and what the demo has started ends with it.
 
-mod door;
 mod mailboxes;
 mod pages;
 mod postfix;
+mod scripted;
 mod servers;
-mod story;
+mod submit;
 
 use std::fs;
 use std::future::pending;
@@ -34,10 +34,10 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 use crate::{Config, run};
-use door::Door;
 use mailboxes::Mailboxes;
-use pages::Desk;
-use postfix::{Missing, Ports, Postfix};
+use pages::PageState;
+use postfix::{Ports, Postfix, PostfixUnavailable};
+use submit::Submitter;
 
 /// The gateway's own domain. Anna's is example.org.
 const GATEWAY: &str = "certified.example.org";
@@ -51,7 +51,7 @@ const PASSPHRASE: &str = "blue harbour";
 
 /// How it is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum DemoMode {
     /// In a browser, until this process is told to end.
     Browser,
     /// As a short story, which ends by itself.
@@ -63,7 +63,7 @@ pub enum Form {
 /// # Errors
 ///
 /// What could not be started.
-pub async fn run(folder: Option<PathBuf>, form: Form, tell: impl Fn(&str)) -> anyhow::Result<()> {
+pub async fn run(folder: Option<PathBuf>, form: DemoMode, tell: impl Fn(&str)) -> anyhow::Result<()> {
     let (folder, _temporary) = match folder {
         Some(folder) => (empty(&folder)?, None),
         None => {
@@ -78,7 +78,7 @@ pub async fn run(folder: Option<PathBuf>, form: Form, tell: impl Fn(&str)) -> an
     }
 }
 
-async fn play(folder: &Path, form: Form, tell: &impl Fn(&str)) -> anyhow::Result<()> {
+async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Result<()> {
     tell("Starting a cluster of four servers, a mail server and the gateway, on this machine alone.");
     let _servers = servers::start(folder).await.context("the cluster")?;
     let (incoming, web) = (here().await?, here().await?);
@@ -86,16 +86,16 @@ async fn play(folder: &Path, form: Form, tell: &impl Fn(&str)) -> anyhow::Result
     let (postfix, door) = match postfix::is_there() {
         Ok(()) => {
             let postfix = Postfix::start(&folder.join("postfix"), ports.postfix).await.context("Postfix")?;
-            (Some(postfix), Door::Postfix(ports.postfix.certified))
+            (Some(postfix), Submitter::Postfix(ports.postfix.certified))
         }
         Err(missing) => {
             tell(match missing {
-                Missing::Program => {
+                PostfixUnavailable::Program => {
                     "Postfix is not installed (apt-get install postfix): mails go to the gateway directly."
                 }
-                Missing::Root => "Postfix starts only as root: mails go to the gateway directly.",
+                PostfixUnavailable::Root => "Postfix starts only as root: mails go to the gateway directly.",
             });
-            (None, Door::Gateway(ports.postfix.gateway))
+            (None, Submitter::Gateway(ports.postfix.gateway))
         }
     };
     let relay = if postfix.is_some() { ports.postfix.back } else { incoming.local_addr()? };
@@ -103,7 +103,7 @@ async fn play(folder: &Path, form: Form, tell: &impl Fn(&str)) -> anyhow::Result
     let config = configure(folder, &ports, relay, &timestamps).await?;
     let mailboxes = Arc::new(Mailboxes::new());
     tokio::spawn(Arc::clone(&mailboxes).serve(incoming));
-    let desk = Desk { mailboxes, door };
+    let desk = PageState { mailboxes, door };
     let address = web.local_addr()?;
     let serving = axum::serve(web, pages::routes(desk.clone()));
     let (ready, is_ready) = oneshot::channel();
@@ -113,8 +113,8 @@ async fn play(folder: &Path, form: Form, tell: &impl Fn(&str)) -> anyhow::Result
     };
     let showing = async {
         is_ready.await?;
-        if form == Form::Story {
-            return Box::pin(story::play(folder, &desk, tell)).await;
+        if form == DemoMode::Story {
+            return Box::pin(scripted::play(folder, &desk, tell)).await;
         }
         tell(&format!(
             "\nAnna writes a certified mail:  http://{address}/anna\nBen reads his mail:            http://{address}/ben"

@@ -16,10 +16,10 @@ use mail_parser::{Message, MessageParser, MimeHeaders as _};
 use maud::{DOCTYPE, Markup, html};
 use serde::Deserialize;
 
-use super::door::Door;
 use super::mailboxes::Mailboxes;
+use super::submit::Submitter;
 use super::{ANNA, BEN, PASSPHRASE};
-use crate::this_machine;
+use crate::localhost;
 
 /// No script runs, nothing is loaded, and only this server's own pages are shown in frames.
 const POLICY: (HeaderName, &str) = (
@@ -33,9 +33,9 @@ const STYLE: &str = "body{font:16px/1.5 system-ui,sans-serif;max-width:44rem;mar
 
 /// What the pages work with.
 #[derive(Clone)]
-pub(super) struct Desk {
+pub(super) struct PageState {
     pub(super) mailboxes: Arc<Mailboxes>,
-    pub(super) door: Door,
+    pub(super) door: Submitter,
 }
 
 /// What Anna typed.
@@ -48,7 +48,7 @@ struct Typed {
     passphrase: String,
 }
 
-pub(super) fn routes(desk: Desk) -> Router {
+pub(super) fn routes(desk: PageState) -> Router {
     Router::new()
         .route("/", get(async || Redirect::to("/anna")))
         .route("/anna", get(form).post(send))
@@ -56,7 +56,7 @@ pub(super) fn routes(desk: Desk) -> Router {
         .route("/mailbox/{address}", get(mailbox))
         .route("/mail/{number}", get(formatted))
         .route("/mail/{number}/{part}", get(attachment))
-        .layer(middleware::from_fn(this_machine::serve_only))
+        .layer(middleware::from_fn(localhost::serve_only))
         .with_state(desk)
 }
 
@@ -88,7 +88,7 @@ async fn form() -> Response {
     )
 }
 
-async fn send(State(desk): State<Desk>, Form(typed): Form<Typed>) -> Response {
+async fn send(State(desk): State<PageState>, Form(typed): Form<Typed>) -> Response {
     let handed_in = async {
         let mail = write(&typed.to, &typed.subject, &typed.text, &typed.passphrase)?;
         desk.door.hand_in(ANNA, &typed.to, &mail).await
@@ -109,7 +109,7 @@ async fn send(State(desk): State<Desk>, Form(typed): Form<Typed>) -> Response {
     }
 }
 
-async fn mailbox(State(desk): State<Desk>, Path(address): Path<String>) -> Response {
+async fn mailbox(State(desk): State<PageState>, Path(address): Path<String>) -> Response {
     let mails = desk.mailboxes.of(&address);
     page(
         &format!("Mailbox of {address}"),
@@ -140,7 +140,7 @@ fn shown(number: usize, mail: &Message<'_>) -> Markup {
 }
 
 /// The mail's HTML part, with its logo.
-async fn formatted(State(desk): State<Desk>, Path(number): Path<usize>) -> Response {
+async fn formatted(State(desk): State<PageState>, Path(number): Path<usize>) -> Response {
     let all = desk.mailboxes.all();
     let Some(mail) = all.get(number).and_then(|received| MessageParser::default().parse(&*received.mail))
     else {
@@ -167,7 +167,7 @@ fn linked(word: &str) -> Markup {
     html! { @if is_link { a href=(address) target="_blank" rel="noreferrer" { (word) } } @else { (word) } }
 }
 
-async fn attachment(State(desk): State<Desk>, Path((number, part)): Path<(usize, usize)>) -> Response {
+async fn attachment(State(desk): State<PageState>, Path((number, part)): Path<(usize, usize)>) -> Response {
     let all = desk.mailboxes.all();
     let mail = all.get(number).and_then(|received| MessageParser::default().parse(&*received.mail));
     let found = mail.as_ref().and_then(|mail| mail.attachments().nth(part));

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::GATEWAY;
 use super::servers::run;
-use crate::this_machine;
+use crate::localhost;
 
 /// What providers add to their own files.
 const MAIN: &str = include_str!("../../../../ops/postfix/main.cf");
@@ -56,7 +56,7 @@ pub(super) struct Postfix {
 
 /// Why there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Missing {
+pub(super) enum PostfixUnavailable {
     /// It is not installed.
     Program,
     /// Postfix starts as root only.
@@ -64,12 +64,12 @@ pub(super) enum Missing {
 }
 
 /// Whether this machine and user can run one.
-pub(super) fn is_there() -> Result<(), Missing> {
+pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
     let places = ["/usr/sbin/postfix", "/usr/local/sbin/postfix"];
     if !places.iter().any(|place| Path::new(place).exists()) {
-        return Err(Missing::Program);
+        return Err(PostfixUnavailable::Program);
     }
-    if this_machine::user() == Some(0) { Ok(()) } else { Err(Missing::Root) }
+    if localhost::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
 }
 
 impl Postfix {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::address;
-use super::parts::Parts;
+use super::parts::ReportParts;
 
 /// Words after which an address is a sender, a help desk or the alias that was expanded, not a failed recipient.
 const NOT_RECIPIENT: &[&str] = &["from", "sender", "contact", "von", "message-id", "id", "reply-to", "cc"];
@@ -11,7 +11,7 @@ const NOT_RECIPIENT: &[&str] = &["from", "sender", "contact", "von", "message-id
 const REASON_LINES: usize = 8;
 
 /// The address that failed, if the report names addresses and the recipient is not among them.
-pub(super) fn branch(parts: &Parts, recipient: &str) -> Option<String> {
+pub(super) fn branch(parts: &ReportParts, recipient: &str) -> Option<String> {
     let (mut listed, mut mentioned) = (Vec::new(), Vec::new());
     let mut excluded = HashSet::new();
     let mut previous = "";

@@ -9,23 +9,23 @@
 //! | `parts` | separates the report from the returned original, also in damaged MIME |
 //! | `origin` | tells mail systems from people and autoresponders |
 //! | `status` | reads the machine-readable per-recipient fields |
-//! | `prose` | decides what a free-text report says, using `phrases` |
+//! | `free_text` | decides what a free-text report says, using `phrases` |
 //! | `details` | finds the failed addresses and the reason in free text |
 //! | `address` | normalises and compares addresses |
 
 mod address;
 mod details;
+mod free_text;
 mod origin;
 mod parts;
 mod phrases;
-mod prose;
 mod status;
 #[cfg(test)]
 mod tests;
 
+use free_text::ReportText;
 use origin::Origin;
-use parts::Parts;
-use prose::Prose;
+use parts::ReportParts;
 use status::Entry;
 
 const MAX_REASON_CHARS: usize = 500;
@@ -58,12 +58,12 @@ enum Outcome {
 /// Classifies `mail`, which may be truncated, as a response to a mail that was sent to `recipient`.
 pub(crate) fn classify(mail: &[u8], recipient: &str) -> Report {
     let recipient = address::normalize(recipient);
-    let parts = Parts::split(mail);
+    let parts = ReportParts::split(mail);
     let origin = Origin::of(&parts, &recipient);
     if origin == Origin::Correspondent {
         return Report::AutoReply;
     }
-    let prose = Prose::new(&parts);
+    let prose = ReportText::new(&parts);
     match parts.report_type.as_deref() {
         // Sieve's `reject` sends a disposition notification (RFC 5429), which must not pass as a success.
         Some(parts::DISPOSITION) if prose.is_sieve_rejection() => return Report::Unknown,
@@ -79,7 +79,12 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Report {
 }
 
 /// The report according to the status fields, if they state an outcome.
-fn from_entries(entries: &[Entry], parts: &Parts, prose: &Prose, recipient: &str) -> Option<Report> {
+fn from_entries(
+    entries: &[Entry],
+    parts: &ReportParts,
+    prose: &ReportText,
+    recipient: &str,
+) -> Option<Report> {
     // Some servers write `Action: failed` for an attempt that they will repeat.
     let is_warning = prose.outcome() == Some(Outcome::Delayed)
         && entries.iter().all(|entry| entry.outcome() != Some(Outcome::Delayed) && entry.is_transient());
@@ -105,7 +110,7 @@ fn from_entries(entries: &[Entry], parts: &Parts, prose: &Prose, recipient: &str
 }
 
 /// The report according to the text. Status fields without an outcome still say whom it is about.
-fn from_prose(entries: &[Entry], parts: &Parts, prose: &Prose, recipient: &str) -> Report {
+fn from_prose(entries: &[Entry], parts: &ReportParts, prose: &ReportText, recipient: &str) -> Report {
     let reason = |address: &str| one_line(&details::reason(&parts.text, address, &parts.subject));
     match prose.outcome() {
         Some(Outcome::Failed) => {

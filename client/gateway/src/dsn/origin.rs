@@ -1,6 +1,6 @@
 //! Tells mail systems from people and autoresponders, whose words never count as a failure.
 
-use super::parts::Parts;
+use super::parts::ReportParts;
 use super::{address, phrases};
 
 /// Parts of a local part or display name, letters only, that only mail software uses.
@@ -19,7 +19,7 @@ pub(super) enum Origin {
 }
 
 impl Origin {
-    pub(super) fn of(parts: &Parts, recipient: &str) -> Self {
+    pub(super) fn of(parts: &ReportParts, recipient: &str) -> Self {
         if parts.is_report {
             return Self::MailSystem;
         }

@@ -26,7 +26,7 @@ const ORIGINAL_FIELDS: &[&str] = &[
 
 /// What the author of a mail wrote, without the returned original.
 #[derive(Debug, Default)]
-pub(super) struct Parts {
+pub(super) struct ReportParts {
     /// The address in `From`, normalised. It is empty for `<>`, and `None` without that field.
     pub(super) from: Option<String>,
     /// The display name in `From`, in lower case.
@@ -48,7 +48,7 @@ pub(super) struct Parts {
     pub(super) status: String,
 }
 
-impl Parts {
+impl ReportParts {
     pub(super) fn split(mail: &[u8]) -> Self {
         let mut parts = Self::default();
         let mut scanner = Scanner { rest: mail, boundaries: HashSet::new() };

@@ -23,7 +23,7 @@ static CORES: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, NonZero::get)));
 
 /// The exchange that a certificate is about.
-pub(super) struct Case<'c> {
+pub(super) struct CertificateSubject<'c> {
     pub(super) exchange: &'c str,
     pub(super) cluster: &'c str,
     language: &'c str,
@@ -34,14 +34,14 @@ pub(super) struct Case<'c> {
 
 /// What goes into a certificate. Without `proof` it is one of posting.
 #[derive(Default)]
-pub(super) struct Parts {
+pub(super) struct CertificateInputs {
     pub(super) proof: Option<Proof>,
     pub(super) posting: Option<PostingProof>,
     pub(super) sealed: Option<Content>,
     pub(super) opening: Option<Content>,
 }
 
-impl<'c> Case<'c> {
+impl<'c> CertificateSubject<'c> {
     pub(super) fn of_mail(mail: &'c Mail) -> Self {
         Self {
             exchange: &mail.exchange,
@@ -61,8 +61,8 @@ impl<'c> Case<'c> {
 /// None if no retry would give a certificate. The proof is what counts, so that is only logged.
 pub(super) async fn write(
     gateway: &Gateway,
-    case: &Case<'_>,
-    parts: Parts,
+    case: &CertificateSubject<'_>,
+    parts: CertificateInputs,
 ) -> anyhow::Result<Option<Vec<u8>>> {
     let give_up = |error: &dyn std::fmt::Display| {
         tracing::error!(exchange = case.exchange, %error, "there is no certificate");
@@ -72,7 +72,7 @@ pub(super) async fn write(
         Ok(cluster) => cluster.trust(),
         Err(error) => return give_up(&error),
     };
-    let Parts { proof, posting, sealed, opening } = parts;
+    let CertificateInputs { proof, posting, sealed, opening } = parts;
     let size = |file: &Option<Content>| file.as_ref().map_or(Ok(0), Content::size);
     // Each file, its encoding, and the PDF with it.
     let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;

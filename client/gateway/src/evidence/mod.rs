@@ -25,7 +25,7 @@ use crate::clusters::Cluster;
 use crate::files::Content;
 use crate::model::{Delivery, Mail, Stage};
 pub(crate) use document::method;
-use document::{Case, Parts};
+use document::{CertificateInputs, CertificateSubject};
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
@@ -63,12 +63,16 @@ pub(crate) async fn posting_certificate(
     mail: &Mail,
     with_opening: bool,
 ) -> anyhow::Result<Option<PostingCertificate>> {
-    let case = Case::of_mail(mail);
+    let case = CertificateSubject::of_mail(mail);
     let Some(posting) = posting(gateway, &case).await? else { return Ok(None) };
     let opening = if with_opening { small_opening(gateway, mail).await? } else { None };
     let has_opening = opening.is_some();
-    let pdf = document::write(gateway, &case, Parts { posting: Some(posting), opening, ..Parts::default() })
-        .await?;
+    let pdf = document::write(
+        gateway,
+        &case,
+        CertificateInputs { posting: Some(posting), opening, ..CertificateInputs::default() },
+    )
+    .await?;
     Ok(pdf.map(|pdf| PostingCertificate { pdf, has_opening }))
 }
 
@@ -87,7 +91,7 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
         parts.opening = small_opening(gateway, mail).await?;
     }
     parts.sealed = files.read(&mail.sealed_file()).await?;
-    write_and_store(gateway, &Case::of_mail(mail), parts, &name).await
+    write_and_store(gateway, &CertificateSubject::of_mail(mail), parts, &name).await
 }
 
 /// The same without subject, attachments, sealed mail and opening.
@@ -100,7 +104,7 @@ pub(crate) async fn certificate_without_content(
         return Ok(Some(stored));
     }
     let Some(parts) = proofs(gateway, mail).await? else { return Ok(None) };
-    write_and_store(gateway, &Case::of_mail(mail), parts, &name).await
+    write_and_store(gateway, &CertificateSubject::of_mail(mail), parts, &name).await
 }
 
 /// Writes the certificates that are stored for a mail that has ended, unless they are there.
@@ -129,14 +133,15 @@ pub(crate) async fn inbound_certificate(
     proof: Proof,
 ) -> anyhow::Result<Option<Content>> {
     let sealed = gateway.store.files().read(&delivery.sealed_file()).await?;
-    let parts = Parts { proof: Some(proof), sealed, ..Parts::default() };
-    write_and_store(gateway, &Case::of_inbound(delivery), parts, &delivery.certificate_file()).await
+    let parts = CertificateInputs { proof: Some(proof), sealed, ..CertificateInputs::default() };
+    write_and_store(gateway, &CertificateSubject::of_inbound(delivery), parts, &delivery.certificate_file())
+        .await
 }
 
 async fn write_and_store(
     gateway: &Gateway,
-    case: &Case<'_>,
-    parts: Parts,
+    case: &CertificateSubject<'_>,
+    parts: CertificateInputs,
     name: &str,
 ) -> anyhow::Result<Option<Content>> {
     let Some(pdf) = document::write(gateway, case, parts).await? else { return Ok(None) };
@@ -145,17 +150,21 @@ async fn write_and_store(
 }
 
 /// None if the mail has no verdict.
-async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Parts>> {
+async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<CertificateInputs>> {
     // The proof is stored before the stage changes, and only the stage says whether the mail was undeliverable.
     let file = if mail.stage.is_end() { gateway.store.files().read(&mail.proof_file()).await? } else { None };
     let Some(mut file) = file else { return Ok(None) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
-    let posting = posting(gateway, &Case::of_mail(mail)).await?;
-    Ok(Some(Parts { proof: Some(Proof::parse(&bytes)?), posting, ..Parts::default() }))
+    let posting = posting(gateway, &CertificateSubject::of_mail(mail)).await?;
+    Ok(Some(CertificateInputs {
+        proof: Some(Proof::parse(&bytes)?),
+        posting,
+        ..CertificateInputs::default()
+    }))
 }
 
-async fn posting(gateway: &Gateway, case: &Case<'_>) -> anyhow::Result<Option<PostingProof>> {
+async fn posting(gateway: &Gateway, case: &CertificateSubject<'_>) -> anyhow::Result<Option<PostingProof>> {
     let (stored, cluster) =
         (gateway.store.posting(case.exchange).await?, gateway.clusters.get(case.cluster).ok());
     let parse =

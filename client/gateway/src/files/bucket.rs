@@ -1,7 +1,7 @@
 //! Files in an S3 bucket: Amazon's, or any server that speaks its protocol.
 
+mod credentials;
 mod inspect;
-mod keys;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -18,7 +18,7 @@ use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{S3Action, UrlStyle};
 use tokio::task::spawn_blocking;
 
-pub(super) use keys::Keys;
+pub(super) use credentials::Keys;
 use upload::Upload;
 
 /// So long one request may take, with the largest mail over a slow line.
@@ -68,7 +68,7 @@ impl Bucket {
         if let Err(error) = opened.get(ABSENT).await {
             tracing::error!("files: {place}: delivery certificates cannot be made: {error:#}");
         }
-        if let Some(path) = opened.keys.file().filter(|path| keys::is_exposed(path).unwrap_or(false)) {
+        if let Some(path) = opened.keys.file().filter(|path| credentials::is_exposed(path).unwrap_or(false)) {
             tracing::warn!("other users can access the S3 credentials: run `chmod 600 {}`", path.display());
         }
         Ok(opened)

@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use fairpost::{address, ca, trust};
 
 use crate::model::domain;
-use crate::{authority, vault};
+use crate::{ca, vault};
 
 /// The package's templates, which are for `example.org`.
 const POSTFIX: [(&str, &str); 4] = [
@@ -50,7 +50,7 @@ pub fn run(setup: &Setup) -> anyhow::Result<String> {
         domain(&postmaster.with_context(|| format!("{:?} is no mail domain", setup.domain))?).to_owned();
     let cluster = trust::load(&setup.trust).with_context(|| setup.trust.display().to_string())?;
     if let Some(ca) = &setup.ca {
-        authority::is_believed(&domain, ca, &cluster, now)
+        ca::is_believed(&domain, ca, &cluster, now)
             .with_context(|| format!("the CA in {} can't be used with this cluster", ca.display()))?;
     }
     let own = ["gateway.toml", "gateway.key", "cluster.trust", "ca", "postfix", "install.sh"]

@@ -11,7 +11,7 @@ use std::io::{Read as _, Seek as _};
 
 use tokio::task::spawn_blocking;
 
-use super::answer::Answer;
+use super::reply::Reply;
 use crate::config::Config;
 use crate::files::Content;
 use crate::model::{Report, Stage, Step};
@@ -27,29 +27,29 @@ pub(super) fn is_for_gateway(config: &Config, to: &str) -> bool {
 }
 
 /// Whether a mail to such an address is taken.
-pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Answer> {
+pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> {
     // What nobody has sent must not come back: it is dropped.
     if from.is_empty() || ReturnPath::parse(config, to).is_some() {
         return Ok(());
     }
     let text =
         format!("nobody reads mails to {to}: write to the person whom the certified mail is from or to");
-    Err(Answer::new(550, "5.1.1", text))
+    Err(Reply::new(550, "5.1.1", text))
 }
 
 /// Takes such a mail.
-pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Answer {
+pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Reply {
     let noted = match ReturnPath::parse(&gateway.config, to) {
         Some(ReturnPath::Invitation(id)) => about_invitation(gateway, &id, report).await,
         Some(ReturnPath::Code(id)) => about_code(gateway, &id, report).await,
         Some(ReturnPath::Ignored) | None => Ok(false),
     };
     match noted {
-        Ok(true) => Answer::new(250, "2.0.0", "noted"),
-        Ok(false) => Answer::new(250, "2.0.0", "taken, and nothing is to be done"),
+        Ok(true) => Reply::new(250, "2.0.0", "noted"),
+        Ok(false) => Reply::new(250, "2.0.0", "taken, and nothing is to be done"),
         Err(error) => {
             tracing::error!("a report can't be noted now: {error:#}");
-            Answer::new(451, "4.3.0", "the report can't be noted just now")
+            Reply::new(451, "4.3.0", "the report can't be noted just now")
         }
     }
 }

@@ -10,17 +10,17 @@ use std::io::Seek as _;
 use fairpost::{Address, SealedMail, address};
 use tokio::task::spawn_blocking;
 
-use super::answer::Answer;
+use super::reply::Reply;
 use super::session::Envelope;
 use crate::Gateway;
 use crate::certify::header::{self, Header};
 use crate::files::Content;
 use crate::message::{Invitation, Message, PICKUP_AT_SENDER};
 use crate::model::{Delivery, MailOptions, random_id, sealed_file};
-use crate::smtp::{self, Letter, MARK};
+use crate::smtp::{self, MARK, OutgoingMail};
 
 /// Takes a mail for one recipient, and hands it back to Postfix.
-pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: Content) -> Answer {
+pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: Content) -> Reply {
     let mail = match address::read(to) {
         Ok(recipient) if gateway.config.is_customer(&recipient) => linked(gateway, &recipient, mail).await,
         _ => Ok(mail),
@@ -29,27 +29,28 @@ pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail:
         Ok(mail) => mail,
         Err(error) => {
             tracing::error!("a sealed mail for a customer can't be stored now: {error:#}");
-            return Answer::new(451, "4.3.0", "the gateway can't store this certified mail just now");
+            return Reply::new(451, "4.3.0", "the gateway can't store this certified mail just now");
         }
     };
-    let letter = Letter { from: envelope.from.clone(), to: to.to_owned(), is_utf8: envelope.is_utf8, mail };
+    let letter =
+        OutgoingMail { from: envelope.from.clone(), to: to.to_owned(), is_utf8: envelope.is_utf8, mail };
     match gateway.inbound_relay.hand_over(letter).await {
-        Ok(()) => Answer::new(250, "2.0.0", "handed on"),
+        Ok(()) => Reply::new(250, "2.0.0", "handed on"),
         Err(smtp::Error::Permanent(words)) => passed_on(550, "5.0.0", &words),
         Err(smtp::Error::Temporary(words)) => passed_on(451, "4.4.0", &words),
     }
 }
 
 /// What Postfix answered on the way back, as it said it; else in this class.
-fn passed_on(code: u16, status: &str, words: &str) -> Answer {
+fn passed_on(code: u16, status: &str, words: &str) -> Reply {
     let said = words
         .split_once(' ')
         .and_then(|(said, rest)| Some((said.parse::<u16>().ok()?, rest.split_once(' ')?)));
     match said {
         Some((said, (known, rest))) if said / 100 == code / 100 && known.split('.').count() == 3 => {
-            Answer::new(said, known, rest)
+            Reply::new(said, known, rest)
         }
-        _ => Answer::new(code, status, words),
+        _ => Reply::new(code, status, words),
     }
 }
 

@@ -19,8 +19,8 @@
 //! - 250 is said once the mail is stored and synced. Whoever asks again after a lost answer gets the same one, and no second mail.
 //! - Memory stays the same however long a mail is (`session`).
 
-mod answer;
 mod bounce;
+mod reply;
 
 mod inbound;
 mod session;
@@ -38,8 +38,8 @@ use tokio::task::JoinSet;
 
 use crate::Gateway;
 use crate::config::Submission as Settings;
-use answer::Answer;
-use session::{Door, Session};
+use reply::Reply;
+use session::{Endpoint, Session};
 
 /// Takes customers' mails and bounces, until the gateway ends.
 ///
@@ -47,7 +47,7 @@ use session::{Door, Session};
 ///
 /// When the port can't be served any more.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    accept(gateway, listener, Door::Submission).await
+    accept(gateway, listener, Endpoint::Submission).await
 }
 
 /// Takes mails for customers, until the gateway ends.
@@ -56,13 +56,13 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 ///
 /// When the port can't be served any more.
 pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    accept(gateway, listener, Door::Inbound).await
+    accept(gateway, listener, Endpoint::Inbound).await
 }
 
 /// The pause after a connection could not be taken: mostly because there are too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
-async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Door) -> anyhow::Result<()> {
+async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Endpoint) -> anyhow::Result<()> {
     let Some(settings) = gateway.config.submission.clone() else { return Ok(()) };
     let room = Arc::new(Semaphore::new(settings.connections));
     let mut sessions = JoinSet::new();
@@ -85,7 +85,7 @@ async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Door) -> any
             let text =
                 format!("{} connections are open, and no more are taken: try later", settings.connections);
             // Whoever does not read it finds the connection closed.
-            let _ = stream.write_all(&Answer::new(421, "4.3.2", text).to_bytes()).await;
+            let _ = stream.write_all(&Reply::new(421, "4.3.2", text).to_bytes()).await;
             continue;
         };
         let session = Session::new(Arc::clone(&gateway), door, settings.clone(), stream);

@@ -17,7 +17,7 @@ use smtp_proto::request::receiver::DataReceiver;
 use smtp_proto::{Error as Fault, MAIL_SMTPUTF8, MailFrom, Request};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::answer::Answer;
+use super::reply::Reply;
 use super::{Settings, bounce, inbound, submission};
 use crate::certify::Refusal;
 use crate::files::Content;
@@ -34,7 +34,7 @@ const BOUNCE_BYTES: u64 = 100_000_000;
 
 /// Which port it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Door {
+pub(super) enum Endpoint {
     /// Mails by customers, and bounces.
     Submission,
     /// Mails for customers.
@@ -68,7 +68,7 @@ impl From<io::Error> for End {
 /// One connection.
 pub(super) struct Session<S> {
     gateway: Arc<Gateway>,
-    door: Door,
+    door: Endpoint,
     settings: Settings,
     stream: S,
     stopping: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -83,7 +83,7 @@ pub(super) struct Session<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
-    pub(super) fn new(gateway: Arc<Gateway>, door: Door, settings: Settings, stream: S) -> Self {
+    pub(super) fn new(gateway: Arc<Gateway>, door: Endpoint, settings: Settings, stream: S) -> Self {
         let stopping = Box::pin(gateway.stopping());
         Self {
             gateway,
@@ -102,14 +102,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     /// Talks until either side has enough.
     pub(super) async fn run(mut self) -> io::Result<()> {
         let greeting = format!("{} LMTP Fairpost", self.gateway.config.domain);
-        self.say(&Answer::new(220, "", greeting));
+        self.say(&Reply::new(220, "", greeting));
         let farewell = match self.talk().await {
-            Ok(()) => Answer::new(221, "2.0.0", "bye"),
+            Ok(()) => Reply::new(221, "2.0.0", "bye"),
             Err(End::Idle) => {
-                Answer::new(421, "4.4.2", format!("nothing came for {} seconds", self.settings.idle_seconds))
+                Reply::new(421, "4.4.2", format!("nothing came for {} seconds", self.settings.idle_seconds))
             }
-            Err(End::Stopping) => Answer::new(421, "4.3.2", "the gateway is being stopped: try again"),
-            Err(End::Faults) => Answer::new(421, "4.7.0", "too many commands were wrong"),
+            Err(End::Stopping) => Reply::new(421, "4.3.2", "the gateway is being stopped: try again"),
+            Err(End::Faults) => Reply::new(421, "4.7.0", "too many commands were wrong"),
             Err(End::Gone(error)) => return Err(error),
         };
         self.say(&farewell);
@@ -131,7 +131,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 Err(Fault::UnknownCommand) => self.fault(500, "5.5.1", "there is no such command")?,
                 Err(Fault::InvalidRecipientAddress) => {
                     let text = "certified mail needs a recipient's address in plain letters, such as ben@example.org";
-                    self.conclude(&Answer::new(553, "5.1.3", text));
+                    self.conclude(&Reply::new(553, "5.1.3", text));
                 }
                 Err(error) => self.fault(501, "5.5.4", error.to_string())?,
             }
@@ -142,7 +142,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         match request {
             Request::Lhlo { .. } => {
                 self.envelope = None;
-                let utf8 = if self.door == Door::Inbound { "250-SMTPUTF8\r\n" } else { "" };
+                let utf8 = if self.door == Endpoint::Inbound { "250-SMTPUTF8\r\n" } else { "" };
                 let features = format!(
                     "250-{}\r\n250-PIPELINING\r\n250-8BITMIME\r\n250-ENHANCEDSTATUSCODES\r\n250-SIZE\r\n{utf8}\
                      250 XFORWARD NAME ADDR PORT PROTO HELO IDENT SOURCE\r\n",
@@ -158,23 +158,23 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 Ok(answer) | Err(answer) => self.say(&answer),
             },
             Request::Rcpt { to } => match self.add(&to.address) {
-                Ok(()) => self.say(&Answer::new(250, "2.1.5", "ok")),
+                Ok(()) => self.say(&Reply::new(250, "2.1.5", "ok")),
                 Err(answer) => self.conclude(&answer),
             },
             Request::Rset => {
                 self.envelope = None;
-                self.say(&Answer::new(250, "2.0.0", "ok"));
+                self.say(&Reply::new(250, "2.0.0", "ok"));
             }
-            Request::Noop { .. } => self.say(&Answer::new(250, "2.0.0", "ok")),
-            Request::Vrfy { .. } => self.say(&Answer::new(252, "2.1.5", "send, and it will be seen")),
+            Request::Noop { .. } => self.say(&Reply::new(250, "2.0.0", "ok")),
+            Request::Vrfy { .. } => self.say(&Reply::new(252, "2.1.5", "send, and it will be seen")),
             other => self.fault(502, "5.5.1", format!("{} is not offered", other.name()))?,
         }
         Ok(())
     }
 
-    fn begin(&mut self, from: &MailFrom<Cow<'_, str>>) -> Result<Answer, Answer> {
+    fn begin(&mut self, from: &MailFrom<Cow<'_, str>>) -> Result<Reply, Reply> {
         if self.envelope.is_some() {
-            return Err(Answer::new(503, "5.5.1", "one mail at a time"));
+            return Err(Reply::new(503, "5.5.1", "one mail at a time"));
         }
         let limit = self.limit(&from.address);
         if from.size as u64 > limit {
@@ -184,30 +184,30 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         }
         let is_utf8 = from.flags & MAIL_SMTPUTF8 != 0;
         self.envelope = Some(Envelope { from: from.address.to_string(), to: Vec::new(), is_utf8 });
-        Ok(Answer::new(250, "2.1.0", "ok"))
+        Ok(Reply::new(250, "2.1.0", "ok"))
     }
 
     /// The longest mail from this sender, with some room for what Postfix has put on it.
     fn limit(&self, from: &str) -> u64 {
         const ROOM: u64 = 64 << 10;
         match self.door {
-            Door::Submission if from.is_empty() => BOUNCE_BYTES,
-            Door::Submission => self.settings.max_bytes.saturating_add(ROOM),
-            Door::Inbound => self.settings.inbound_max_bytes,
+            Endpoint::Submission if from.is_empty() => BOUNCE_BYTES,
+            Endpoint::Submission => self.settings.max_bytes.saturating_add(ROOM),
+            Endpoint::Inbound => self.settings.inbound_max_bytes,
         }
     }
 
-    fn add(&mut self, to: &str) -> Result<(), Answer> {
+    fn add(&mut self, to: &str) -> Result<(), Reply> {
         let Some(envelope) = &mut self.envelope else {
-            return Err(Answer::new(503, "5.5.1", "first say who sends"));
+            return Err(Reply::new(503, "5.5.1", "first say who sends"));
         };
         if envelope.to.len() >= self.settings.recipients {
             let text = format!("{} recipients at a time: try the others again", self.settings.recipients);
-            return Err(Answer::new(452, "4.5.3", text));
+            return Err(Reply::new(452, "4.5.3", text));
         }
-        if self.door == Door::Submission && !bounce::is_for_gateway(&self.gateway.config, to) {
+        if self.door == Endpoint::Submission && !bounce::is_for_gateway(&self.gateway.config, to) {
             submission::check_envelope(&self.gateway.config, &envelope.from, to)?;
-        } else if self.door == Door::Submission {
+        } else if self.door == Endpoint::Submission {
             bounce::check(&self.gateway.config, &envelope.from, to)?;
         }
         envelope.to.push(to.to_owned());
@@ -218,10 +218,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     async fn data(&mut self) -> Result<(), End> {
         let Some(envelope) = self.envelope.take().filter(|envelope| !envelope.to.is_empty()) else {
             // Postfix sends the command before it has heard that all recipients were refused.
-            self.say(&Answer::new(503, "5.5.1", "there is no recipient"));
+            self.say(&Reply::new(503, "5.5.1", "there is no recipient"));
             return Ok(());
         };
-        self.say(&Answer::new(354, "", "go on, and end with a line that is a dot"));
+        self.say(&Reply::new(354, "", "go on, and end with a line that is a dot"));
         let limit = self.limit(&envelope.from);
         let mut mail = match self.receive(limit).await? {
             Ok(mail) => mail,
@@ -253,7 +253,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
 
     /// Reads a mail to its end. One that is too long, or finds no room, is read to its end as well: else Postfix would take the broken
     /// connection for the answer, and try again.
-    async fn receive(&mut self, limit: u64) -> Result<Result<Content, Answer>, End> {
+    async fn receive(&mut self, limit: u64) -> Result<Result<Content, Reply>, End> {
         let (mut receiver, mut text) = (DataReceiver::new(), Vec::new());
         // The end may be the first line: then the line end before it is the command's.
         receiver.ingest(&mut b"\r\n".iter(), &mut text);
@@ -323,18 +323,18 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         self.stream.flush().await
     }
 
-    fn say(&mut self, answer: &Answer) {
+    fn say(&mut self, answer: &Reply) {
         self.output.extend(answer.to_bytes());
     }
 
     /// Says what became of a mail for one recipient.
-    fn conclude(&mut self, answer: &Answer) {
+    fn conclude(&mut self, answer: &Reply) {
         metrics::submission_answered(answer.code);
         self.say(answer);
     }
 
     fn fault(&mut self, code: u16, status: &str, text: impl Into<String>) -> Result<(), End> {
-        self.say(&Answer::new(code, status, text));
+        self.say(&Reply::new(code, status, text));
         self.faults += 1;
         if self.faults < MAX_FAULTS { Ok(()) } else { Err(End::Faults) }
     }
@@ -346,17 +346,17 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         if let Some(queue) = queue {
             self.queue = queue.chars().take(64).collect();
         }
-        self.say(&Answer::new(250, "2.0.0", "ok"));
+        self.say(&Reply::new(250, "2.0.0", "ok"));
     }
 }
 
-async fn take(gateway: &Gateway, door: Door, envelope: &Envelope, to: &str, mail: Content) -> Answer {
+async fn take(gateway: &Gateway, door: Endpoint, envelope: &Envelope, to: &str, mail: Content) -> Reply {
     match door {
-        Door::Inbound => inbound::take(gateway, envelope, to, mail).await,
-        Door::Submission if bounce::is_for_gateway(&gateway.config, to) => {
+        Endpoint::Inbound => inbound::take(gateway, envelope, to, mail).await,
+        Endpoint::Submission if bounce::is_for_gateway(&gateway.config, to) => {
             bounce::take(gateway, to, mail).await
         }
-        Door::Submission => submission::take(gateway, &envelope.from, to, mail).await,
+        Endpoint::Submission => submission::take(gateway, &envelope.from, to, mail).await,
     }
 }
 
@@ -364,11 +364,11 @@ fn is_xforward(line: &[u8]) -> bool {
     line.get(..9).is_some_and(|name| name.eq_ignore_ascii_case(b"XFORWARD "))
 }
 
-fn too_large(size: u64, limit: u64) -> Answer {
+fn too_large(size: u64, limit: u64) -> Reply {
     Refusal::TooLarge { size, limit }.into()
 }
 
-fn no_room(error: &io::Error) -> Answer {
+fn no_room(error: &io::Error) -> Reply {
     tracing::error!(%error, "a mail finds no room");
-    Answer::new(452, "4.3.1", "the gateway has no room for this mail just now")
+    Reply::new(452, "4.3.1", "the gateway has no room for this mail just now")
 }

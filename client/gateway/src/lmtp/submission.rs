@@ -2,27 +2,27 @@
 
 use fairpost::{Address, address};
 
-use super::answer::Answer;
+use super::reply::Reply;
 use crate::Gateway;
 use crate::certify::{Original, Refusal, Status, certify};
 use crate::config::Config;
 use crate::files::Content;
 
 /// The answer to Postfix for one recipient of a mail.
-pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: Content) -> Answer {
+pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: Content) -> Reply {
     let (sender, recipient) = match people(&gateway.config, from, to) {
         Ok(people) => people,
         Err(refusal) => return refusal.into(),
     };
     let original = Original::new(sender, recipient, mail);
     match certify(gateway, original).await {
-        Ok(mail) => Answer::new(250, "2.0.0", format!("certified as {}", mail.id)),
+        Ok(mail) => Reply::new(250, "2.0.0", format!("certified as {}", mail.id)),
         Err(refusal) => refusal.into(),
     }
 }
 
 /// Whether a mail from and to these may be certified at all: what can be said before it is there.
-pub(super) fn check_envelope(config: &Config, from: &str, to: &str) -> Result<(), Answer> {
+pub(super) fn check_envelope(config: &Config, from: &str, to: &str) -> Result<(), Reply> {
     Ok(people(config, from, to).map(|_| ())?)
 }
 
@@ -37,7 +37,7 @@ fn people(config: &Config, from: &str, to: &str) -> Result<(Address, Address), R
     Ok((sender, address::read(to).map_err(Refusal::Recipient)?))
 }
 
-impl From<Refusal> for Answer {
+impl From<Refusal> for Reply {
     fn from(refusal: Refusal) -> Self {
         let Status { code, enhanced } = refusal.status();
         if let Refusal::Later(error) = &refusal {

@@ -1,6 +1,6 @@
 //! The header fields that are needed to display an entity (RFC 5322 §2.2).
 
-use super::words::{self, Word};
+use super::encoded_words::{self, EncodedWord};
 use super::{Encoding, Parameters};
 
 /// The fields that are kept.
@@ -77,7 +77,7 @@ impl Header {
 
     /// An unstructured field; empty if it is missing. `hint` is the likely charset of raw 8-bit text.
     pub(crate) fn text(&self, name: &str, hint: Option<&str>) -> String {
-        words::decode(self.raw(name), hint)
+        encoded_words::decode(self.raw(name), hint)
     }
 
     /// Each mailbox of an address field, as `Name <address>` or a bare address.
@@ -85,7 +85,7 @@ impl Header {
         let (mut mailboxes, mut current, mut rest) = (Vec::new(), Vec::new(), self.raw(name));
         let (mut is_quoted, mut is_comment) = (false, false);
         while let Some((byte, mut tail)) = rest.split_first() {
-            match (Word::parse(rest), byte, tail) {
+            match (EncodedWord::parse(rest), byte, tail) {
                 (Some(word), ..) => {
                     current.extend(rest.iter().take(rest.len() - word.rest.len()));
                     tail = word.rest;
@@ -104,7 +104,7 @@ impl Header {
             rest = tail;
         }
         mailboxes.push(current);
-        let decoded = mailboxes.iter().map(|mailbox| words::decode(mailbox, hint));
+        let decoded = mailboxes.iter().map(|mailbox| encoded_words::decode(mailbox, hint));
         decoded.filter(|mailbox| !mailbox.is_empty()).map(without_brackets).collect()
     }
 

@@ -4,17 +4,17 @@
 //! far as a mail client would decode it.
 
 pub(crate) mod charset;
+mod encoded_words;
 pub(crate) mod flowed;
 mod header;
 mod parameters;
 mod structure;
 mod transfer;
-mod words;
 
 pub(crate) use header::Header;
 pub(crate) use parameters::Parameters;
 pub(crate) use structure::Entity;
-pub(crate) use transfer::{Decoded, Encoding};
+pub(crate) use transfer::{Encoding, TransferDecoder};
 
 /// The decoded Subject of a raw header block, or an empty string. Anything after the first empty line is ignored.
 pub(crate) fn subject(header: &[u8]) -> String {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode;
 
-use super::{charset, words};
+use super::{charset, encoded_words};
 
 /// A value and its parameters.
 pub(crate) struct Parameters {
@@ -35,7 +35,7 @@ impl Parameters {
         let text = match self.bytes(name)? {
             (bytes, Some(label)) => charset::decode(&bytes, Some(&label)),
             // Encoded words are not allowed here, but most clients write them.
-            (bytes, None) => words::decode(&bytes, hint),
+            (bytes, None) => encoded_words::decode(&bytes, hint),
         };
         Some(text).filter(|text| !text.is_empty())
     }

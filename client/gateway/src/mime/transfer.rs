@@ -35,7 +35,7 @@ impl Encoding {
 }
 
 /// The content of a part.
-pub(crate) struct Decoded<R> {
+pub(crate) struct TransferDecoder<R> {
     input: BufReader<R>,
     encoding: Encoding,
     /// What was read and not decoded yet.
@@ -45,7 +45,7 @@ pub(crate) struct Decoded<R> {
     taken: usize,
 }
 
-impl<R: Read> Decoded<R> {
+impl<R: Read> TransferDecoder<R> {
     /// Decodes all of `input`.
     pub(crate) fn new(input: R, encoding: Encoding) -> Self {
         Self { input: BufReader::new(input), encoding, carried: Vec::new(), ready: Vec::new(), taken: 0 }
@@ -86,7 +86,7 @@ impl<R: Read> Decoded<R> {
     }
 }
 
-impl<R: Read> Read for Decoded<R> {
+impl<R: Read> Read for TransferDecoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.taken == self.ready.len() {
             if !self.advance()? {
@@ -129,7 +129,7 @@ mod tests {
 
     fn decoded(text: &[u8], encoding: Encoding) -> Vec<u8> {
         let mut out = Vec::new();
-        Decoded::new(text, encoding).read_to_end(&mut out).unwrap();
+        TransferDecoder::new(text, encoding).read_to_end(&mut out).unwrap();
         out
     }
 

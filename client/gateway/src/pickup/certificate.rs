@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::read::{Closed, answer, download, note};
+use super::read::{ReadError, decision, download, note};
 use super::recipient;
-use super::visit::{Standing, Visit};
+use super::visit::{MailState, Visit};
 use crate::evidence;
 use crate::files::Content;
 
@@ -27,9 +27,9 @@ pub(super) fn link(visit: &Visit) -> Markup {
     }
 }
 
-async fn file(visit: &Visit) -> Result<Response, Closed> {
-    if !matches!(visit.standing(), Standing::Ended(_)) && !visit.may_read().await? {
-        return Err(Closed::Stranger);
+async fn file(visit: &Visit) -> Result<Response, ReadError> {
+    if !matches!(visit.standing(), MailState::Ended(_)) && !visit.may_read().await? {
+        return Err(ReadError::Stranger);
     }
     let pdf = certificate(visit).await.unwrap_or_else(|error| {
         tracing::warn!(exchange = visit.delivery.exchange, "a recipient's certificate is delayed: {error:#}");

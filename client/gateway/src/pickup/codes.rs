@@ -37,7 +37,7 @@ pub(super) const DIGITS: usize = 6;
 
 /// What came of asking for a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Issued {
+pub(super) enum IssueResult {
     /// This code is to be sent, with this id in its return path.
     Code { code: String, return_id: String },
     /// So many were sent that there is none before this time.
@@ -48,7 +48,7 @@ pub(super) enum Issued {
 
 /// What came of typing a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Checked {
+pub(super) enum CodeCheck {
     /// It is the right one.
     Right,
     /// There were no six digits.
@@ -78,12 +78,12 @@ impl<'a> Codes<'a> {
         key: &str,
         is_right: bool,
         now: Timestamp,
-    ) -> anyhow::Result<Checked> {
+    ) -> anyhow::Result<CodeCheck> {
         let count = move |record: &mut Record| {
             // Keeps the count from being forgotten as that of an old code.
             record.made = now;
             Ok(if now < record.closed_until {
-                Checked::Closed(record.closed_until)
+                CodeCheck::Closed(record.closed_until)
             } else {
                 record.count(now, is_right)
             })
@@ -92,7 +92,7 @@ impl<'a> Codes<'a> {
     }
 
     /// A new code for this link, in place of the last one.
-    pub(super) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<Issued> {
+    pub(super) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<IssueResult> {
         let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
         let encrypted = self.vault.encrypt(code.as_bytes())?;
         let long_ago = Timestamp::from_millis(now.millis().saturating_sub(FORGOTTEN.millis()));
@@ -101,7 +101,7 @@ impl<'a> Codes<'a> {
             let issued = record.issue(now, &encrypted);
             Ok(issued.map_or_else(
                 |refused| refused,
-                |()| Issued::Code { code, return_id: record.return_id.clone() },
+                |()| IssueResult::Code { code, return_id: record.return_id.clone() },
             ))
         };
         self.store.change_code_record(link, issue).await
@@ -118,10 +118,10 @@ impl<'a> Codes<'a> {
     }
 
     /// Whether this is the code, however its digits are set apart.
-    pub(super) async fn check(&self, link: &str, typed: &str, now: Timestamp) -> anyhow::Result<Checked> {
+    pub(super) async fn check(&self, link: &str, typed: &str, now: Timestamp) -> anyhow::Result<CodeCheck> {
         let typed: String = typed.chars().filter(char::is_ascii_digit).collect();
         if typed.len() != DIGITS {
-            return Ok(Checked::Missing);
+            return Ok(CodeCheck::Missing);
         }
         let vault = self.vault.clone();
         let is_right = move |encrypted: &[u8]| {
@@ -142,15 +142,15 @@ impl Record {
         !self.code.is_empty() && now < self.made.plus(LIFETIME) && now >= self.closed_until
     }
 
-    fn issue(&mut self, now: Timestamp, encrypted: &[u8]) -> Result<(), Issued> {
+    fn issue(&mut self, now: Timestamp, encrypted: &[u8]) -> Result<(), IssueResult> {
         if now < self.closed_until {
-            return Err(Issued::Closed(self.closed_until));
+            return Err(IssueResult::Closed(self.closed_until));
         }
         if now >= self.counted_from.plus(HOUR) {
             (self.counted_from, self.sent) = (now, 0);
         }
         if self.sent >= MOST_SENT {
-            return Err(Issued::TooMany(self.counted_from.plus(HOUR)));
+            return Err(IssueResult::TooMany(self.counted_from.plus(HOUR)));
         }
         (self.code, self.made, self.sent) = (encrypted.to_owned(), now, self.sent + 1);
         (self.return_id, self.is_bounced) = (crate::model::random_id(), false);
@@ -161,27 +161,27 @@ impl Record {
         &mut self,
         now: Timestamp,
         is_right: impl FnOnce(&[u8]) -> anyhow::Result<bool>,
-    ) -> anyhow::Result<Checked> {
+    ) -> anyhow::Result<CodeCheck> {
         if now < self.closed_until {
-            return Ok(Checked::Closed(self.closed_until));
+            return Ok(CodeCheck::Closed(self.closed_until));
         }
         if !self.is_good(now) {
-            return Ok(Checked::Old);
+            return Ok(CodeCheck::Old);
         }
         Ok(self.count(now, is_right(&self.code)?))
     }
 
-    fn count(&mut self, now: Timestamp, is_right: bool) -> Checked {
+    fn count(&mut self, now: Timestamp, is_right: bool) -> CodeCheck {
         if is_right {
             self.wrong = 0;
-            return Checked::Right;
+            return CodeCheck::Right;
         }
         self.wrong += 1;
         if self.wrong < MOST_WRONG {
-            return Checked::Wrong(MOST_WRONG - self.wrong);
+            return CodeCheck::Wrong(MOST_WRONG - self.wrong);
         }
         (self.code, self.wrong, self.closed_until) = (Vec::new(), 0, now.plus(HOUR));
-        Checked::Closed(self.closed_until)
+        CodeCheck::Closed(self.closed_until)
     }
 }
 
@@ -207,17 +207,17 @@ mod tests {
         }
     }
 
-    fn typed(record: &mut Record, now: Timestamp, code: &[u8]) -> Checked {
+    fn typed(record: &mut Record, now: Timestamp, code: &[u8]) -> CodeCheck {
         record.check(now, |right| Ok(right == code)).unwrap()
     }
 
     #[test]
     fn a_code_is_good_for_fifteen_minutes() {
         let mut record = fresh();
-        assert_eq!(typed(&mut record, at(0), b""), Checked::Old);
+        assert_eq!(typed(&mut record, at(0), b""), CodeCheck::Old);
         record.issue(at(0), b"one").unwrap();
-        assert_eq!(typed(&mut record, at(899), b"one"), Checked::Right);
-        assert_eq!(typed(&mut record, at(900), b"one"), Checked::Old);
+        assert_eq!(typed(&mut record, at(899), b"one"), CodeCheck::Right);
+        assert_eq!(typed(&mut record, at(900), b"one"), CodeCheck::Old);
     }
 
     #[test]
@@ -225,8 +225,8 @@ mod tests {
         let mut record = fresh();
         record.issue(at(0), b"one").unwrap();
         record.issue(at(1), b"two").unwrap();
-        assert_eq!(typed(&mut record, at(2), b"one"), Checked::Wrong(9));
-        assert_eq!(typed(&mut record, at(2), b"two"), Checked::Right);
+        assert_eq!(typed(&mut record, at(2), b"one"), CodeCheck::Wrong(9));
+        assert_eq!(typed(&mut record, at(2), b"two"), CodeCheck::Right);
     }
 
     #[test]
@@ -235,7 +235,7 @@ mod tests {
         for second in 0..5 {
             record.issue(at(second), b"one").unwrap();
         }
-        assert_eq!(record.issue(at(3599), b"one"), Err(Issued::TooMany(at(3600))));
+        assert_eq!(record.issue(at(3599), b"one"), Err(IssueResult::TooMany(at(3600))));
         assert_eq!(record.issue(at(3600), b"one"), Ok(()));
     }
 
@@ -244,14 +244,14 @@ mod tests {
         let mut record = fresh();
         record.issue(at(0), b"one").unwrap();
         for left in (1..10).rev() {
-            assert_eq!(typed(&mut record, at(1), b"two"), Checked::Wrong(left));
+            assert_eq!(typed(&mut record, at(1), b"two"), CodeCheck::Wrong(left));
         }
         // A new code gives no new tries.
         record.issue(at(2), b"one").unwrap();
-        assert_eq!(typed(&mut record, at(3), b"two"), Checked::Closed(at(3603)));
-        assert_eq!(typed(&mut record, at(4), b"one"), Checked::Closed(at(3603)));
-        assert_eq!(record.issue(at(3602), b"one"), Err(Issued::Closed(at(3603))));
+        assert_eq!(typed(&mut record, at(3), b"two"), CodeCheck::Closed(at(3603)));
+        assert_eq!(typed(&mut record, at(4), b"one"), CodeCheck::Closed(at(3603)));
+        assert_eq!(record.issue(at(3602), b"one"), Err(IssueResult::Closed(at(3603))));
         record.issue(at(3603), b"three").unwrap();
-        assert_eq!(typed(&mut record, at(3604), b"three"), Checked::Right);
+        assert_eq!(typed(&mut record, at(3604), b"three"), CodeCheck::Right);
     }
 }

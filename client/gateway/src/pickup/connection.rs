@@ -15,9 +15,9 @@ use tokio::time::{Instant, Sleep, sleep};
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A listener for such connections.
-pub(super) struct Patient(pub(super) TcpListener);
+pub(super) struct IdleTimeoutListener(pub(super) TcpListener);
 
-impl Listener for Patient {
+impl Listener for IdleTimeoutListener {
     type Io = Connection<TcpStream>;
     type Addr = SocketAddr;
 

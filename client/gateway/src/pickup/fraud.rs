@@ -4,8 +4,8 @@ use axum::response::Response;
 use fairpost::spool::Spool;
 use maud::{Markup, html};
 
-use super::read::{Closed, answer, download, open};
-use super::recipient::{self, Unopened};
+use super::read::{ReadError, decision, download, open};
+use super::recipient::{self, OpenError};
 use super::visit::Visit;
 
 const PROOF: &str = "proof.cbor";
@@ -34,24 +34,24 @@ pub(super) async fn sealed_mail(visit: Visit) -> Response {
     answer(&visit, Box::pin(sealed_file(&visit)).await)
 }
 
-async fn proof_file(visit: &Visit) -> Result<Response, Closed> {
+async fn proof_file(visit: &Visit) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
-    let proof = recipient::prove_fraud(&visit.pickup, &visit.delivery).await.map_err(Closed::Mail)?;
+    let proof = recipient::prove_fraud(&visit.pickup, &visit.delivery).await.map_err(ReadError::Mail)?;
     Ok(download(PROOF, "application/cbor", std::io::Cursor::new(proof.to_bytes()))?)
 }
 
-async fn sealed_file(visit: &Visit) -> Result<Response, Closed> {
+async fn sealed_file(visit: &Visit) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
     let sealed = visit.pickup.gateway.store.files().get(&visit.delivery.sealed_file()).await?;
-    let sealed: Spool = sealed.ok_or(Closed::Mail(Unopened::Gone))?;
+    let sealed: Spool = sealed.ok_or(ReadError::Mail(OpenError::Gone))?;
     Ok(download(SEALED_MAIL, "application/octet-stream", sealed)?)
 }
 
 /// There is nothing to keep of a mail that opens.
-async fn expect_fraud(visit: &Visit) -> Result<(), Closed> {
+async fn expect_fraud(visit: &Visit) -> Result<(), ReadError> {
     match open(visit).await {
-        Ok(_) => Err(Closed::Mail(Unopened::Gone)),
-        Err(Closed::Mail(Unopened::Fraud)) => Ok(()),
+        Ok(_) => Err(ReadError::Mail(OpenError::Gone)),
+        Err(ReadError::Mail(OpenError::Fraud)) => Ok(()),
         Err(closed) => Err(closed),
     }
 }

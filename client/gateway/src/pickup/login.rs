@@ -16,7 +16,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::codes::LIFETIME;
 use super::visit::{Reader, Visit};
-use super::{Pickup, factor, look, page};
+use super::{Pickup, landing, page, second_factor};
 use crate::metrics;
 use crate::model::{Factor, random_id};
 use crate::oidc::{LoginError, LoginSecrets, OpenIdProvider};
@@ -62,8 +62,8 @@ pub(super) async fn ask(visit: &Visit, code: &str, failed: Option<LoginError>) -
         (status, texts.format(id, &facts))
     });
     let Ok(url) = url else {
-        let retry = look::again(visit, "/accept", &[("code", code)]);
-        return Ok(factor::step(visit, problem, &retry));
+        let retry = landing::again(visit, "/accept", &[("code", code)]);
+        return Ok(second_factor::step(visit, problem, &retry));
     };
     save(
         visit,
@@ -72,7 +72,7 @@ pub(super) async fn ask(visit: &Visit, code: &str, failed: Option<LoginError>) -
     )
     .await?;
     // A link, since the page's policy lets no form lead to another site.
-    Ok(factor::step(
+    Ok(second_factor::step(
         visit,
         problem,
         &html! { a.button href=(url) { (texts.format("factor-login-button", &facts)) } },
@@ -128,11 +128,11 @@ async fn finish(
     let content = html! {
         h1 { (title) }
         p.note { (signed_in) }
-        (look::summary(&visit))
+        (landing::summary(&visit))
         form method="post" action=(visit.path("/accept")) {
             input type="hidden" name="code" value=(code);
             input type="hidden" name="factor" value=(ticket);
-            (look::buttons(&visit, visit.standing()))
+            (landing::buttons(&visit, visit.standing()))
         }
     };
     Ok(Some(page::page(&visit, StatusCode::OK, &title, "", &content)))

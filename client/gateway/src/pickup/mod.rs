@@ -20,21 +20,21 @@
 //! - The pages of a mail need no script, and allow none.
 //!   What senders wrote is text, or was made harmless (`opened::html`).
 
-mod answer;
+mod backends;
 mod certificate;
 mod code_mail;
 mod codes;
 mod connection;
-mod factor;
+mod decision;
 mod fraud;
-mod guard;
+mod landing;
 mod login;
-mod look;
+mod middleware;
 mod opened;
-mod outside;
 mod page;
 mod read;
 mod recipient;
+mod second_factor;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -51,7 +51,7 @@ use tokio::net::TcpListener;
 
 use crate::Gateway;
 use crate::config::Pickup as Settings;
-use outside::Outside;
+use backends::Backends;
 
 /// Serves the pages, until the gateway ends.
 ///
@@ -60,7 +60,7 @@ use outside::Outside;
 /// When `[pickup]` is missing, or its `url` is malformed.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let pickup = Pickup::new(gateway.clone(), Box::new(gateway.clone())).await?;
-    let server = axum::serve(connection::Patient(listener), router(pickup));
+    let server = axum::serve(connection::IdleTimeoutListener(listener), router(pickup));
     server.with_graceful_shutdown(gateway.stopping()).await?;
     Ok(())
 }
@@ -71,11 +71,11 @@ struct Pickup {
     settings: Settings,
     /// The path in the public address, without a slash at its end: where pages lie behind a proxy.
     base: String,
-    outside: Box<dyn Outside>,
+    outside: Box<dyn Backends>,
 }
 
 impl Pickup {
-    async fn new(gateway: Arc<Gateway>, outside: Box<dyn Outside>) -> anyhow::Result<Arc<Self>> {
+    async fn new(gateway: Arc<Gateway>, outside: Box<dyn Backends>) -> anyhow::Result<Arc<Self>> {
         let settings = gateway.config.pickup.clone().context("the configuration has no table [pickup]")?;
         let (_, place) =
             settings.url.split_once("://").context("pickup.url begins with https:// or http://")?;
@@ -95,22 +95,22 @@ impl Pickup {
 
 fn router(pickup: Arc<Pickup>) -> Router {
     let pages = Router::new()
-        .route("/m/{link}", get(look::show))
-        .route("/m/{link}/code", get(look::back).post(answer::send_code))
-        .route("/m/{link}/accept", get(look::back).post(answer::accept))
-        .route("/m/{link}/refuse", get(look::back).post(answer::refuse))
+        .route("/m/{link}", get(landing::show))
+        .route("/m/{link}/code", get(landing::back).post(decision::send_code))
+        .route("/m/{link}/accept", get(landing::back).post(decision::accept))
+        .route("/m/{link}/refuse", get(landing::back).post(decision::refuse))
         .route("/m/{link}/mail", get(read::show))
         .route("/m/{link}/mail/text", get(read::text))
         .route("/m/{link}/mail/whole", get(read::whole))
         .route("/m/{link}/mail/files/{number}", get(read::file))
         .route("/m/{link}/mail/proof", get(fraud::proof))
         .route("/m/{link}/mail/sealed", get(fraud::sealed_mail))
-        .route("/m/{link}/deliver", get(look::back).post(read::deliver))
-        .route("/m/{link}/leave", get(look::back).post(read::leave))
+        .route("/m/{link}/deliver", get(landing::back).post(read::deliver))
+        .route("/m/{link}/leave", get(landing::back).post(read::leave))
         .route("/m/{link}/certificate", get(certificate::show))
         .route(login::CALLBACK, get(login::callback))
         .route("/verify", get(verify::show));
     // A proxy may pass the path of the public address on, or take it off.
     let router = if pickup.base.is_empty() { pages } else { pages.clone().nest(&pickup.base, pages) };
-    guard::around(router.fallback(visit::nowhere), pickup.clone()).with_state(pickup)
+    middleware::around(router.fallback(visit::nowhere), pickup.clone()).with_state(pickup)
 }

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use super::opened::render::{Body as Text, Rendered};
 use super::opened::{Attachment, Omission, Outline, Role, names};
-use super::recipient::{self, Unopened};
+use super::recipient::{self, OpenError};
 use super::visit::{Visit, no_mail};
 use super::{certificate, fraud, page, sessions};
 use crate::mime;
@@ -64,34 +64,34 @@ pub(super) async fn leave(visit: Visit) -> Response {
 }
 
 /// Why there is no mail to show.
-pub(super) enum Closed {
+pub(super) enum ReadError {
     /// The browser has no session.
     Stranger,
-    Mail(Unopened),
+    Mail(OpenError),
 }
 
-impl<E: Into<anyhow::Error>> From<E> for Closed {
+impl<E: Into<anyhow::Error>> From<E> for ReadError {
     fn from(error: E) -> Self {
-        Self::Mail(Unopened::Other(error.into()))
+        Self::Mail(OpenError::Other(error.into()))
     }
 }
 
-pub(super) fn answer(visit: &Visit, result: Result<Response, Closed>) -> Response {
+pub(super) fn answer(visit: &Visit, result: Result<Response, ReadError>) -> Response {
     match result {
         Ok(response) => response,
-        Err(Closed::Stranger) => {
+        Err(ReadError::Stranger) => {
             let form = html! { form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } } };
             note(visit, StatusCode::FORBIDDEN, "fault-identify", &form)
         }
-        Err(Closed::Mail(Unopened::Gone)) => no_mail(&visit.reader),
-        Err(Closed::Mail(Unopened::Fraud)) => {
+        Err(ReadError::Mail(OpenError::Gone)) => no_mail(&visit.reader),
+        Err(ReadError::Mail(OpenError::Fraud)) => {
             tracing::warn!(
                 exchange = visit.delivery.exchange,
                 "a sender locked something else than it signed"
             );
             note(visit, StatusCode::OK, "fault-fraud", &fraud::keep(visit))
         }
-        Err(Closed::Mail(Unopened::Other(error))) => page::failure(&visit.reader, &error),
+        Err(ReadError::Mail(OpenError::Other(error))) => page::failure(&visit.reader, &error),
     }
 }
 
@@ -102,23 +102,23 @@ pub(super) fn note(visit: &Visit, status: StatusCode, id: &str, more: &Markup) -
 }
 
 /// The opened mail, for whoever has typed a code.
-pub(super) async fn open(visit: &Visit) -> Result<Spool, Closed> {
+pub(super) async fn open(visit: &Visit) -> Result<Spool, ReadError> {
     if !visit.may_read().await? {
-        return Err(Closed::Stranger);
+        return Err(ReadError::Stranger);
     }
-    recipient::open(&visit.pickup, &visit.delivery).await.map_err(Closed::Mail)
+    recipient::open(&visit.pickup, &visit.delivery).await.map_err(ReadError::Mail)
 }
 
 /// Applies `work` to the structure of the opened mail, on a thread that may block. None if the mail can't be shown.
 async fn with_outline<T: Send + 'static>(
     visit: &Visit,
     work: impl FnOnce(Outline) -> T + Send + 'static,
-) -> Result<Option<T>, Closed> {
+) -> Result<Option<T>, ReadError> {
     let (mail, texts) = (open(visit).await?, visit.reader.texts.clone());
     Ok(spawn_blocking(move || Outline::read(mail, &texts).map(|outline| outline.map(work))).await??)
 }
 
-async fn whole_page(visit: &Visit) -> Result<Response, Closed> {
+async fn whole_page(visit: &Visit) -> Result<Response, ReadError> {
     let (texts, moved, no_subject) =
         (&visit.reader.texts, visit.reader.texts.clone(), visit.say("read-no-subject"));
     let Some((rendered, outline)) =
@@ -229,7 +229,7 @@ fn keep(visit: &Visit) -> Markup {
     }
 }
 
-async fn framed(visit: &Visit) -> Result<Response, Closed> {
+async fn framed(visit: &Visit) -> Result<Response, ReadError> {
     let texts = visit.reader.texts.clone();
     Ok(match with_outline(visit, move |outline| outline.frame(&texts)).await? {
         Some(document) => page::text(&visit.reader, &visit.say("read-text"), &document),
@@ -237,7 +237,7 @@ async fn framed(visit: &Visit) -> Result<Response, Closed> {
     })
 }
 
-async fn mail_file(visit: &Visit) -> Result<Response, Closed> {
+async fn mail_file(visit: &Visit) -> Result<Response, ReadError> {
     let mut mail = open(visit).await?;
     let read = spawn_blocking(move || {
         let mut header = Vec::new();
@@ -253,14 +253,14 @@ async fn mail_file(visit: &Visit) -> Result<Response, Closed> {
     Ok(response)
 }
 
-async fn attachment(visit: &Visit, number: &str) -> Result<Response, Closed> {
+async fn attachment(visit: &Visit, number: &str) -> Result<Response, ReadError> {
     let files = with_outline(visit, |outline| outline.files).await?.unwrap_or_default();
     let index = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
     let Some(file) = index.and_then(|index| files.get(index)) else { return Ok(no_mail(&visit.reader)) };
     Ok(download(&file.name, &file.media_type, file.read())?)
 }
 
-async fn send(visit: &Visit) -> Result<Response, Closed> {
+async fn send(visit: &Visit) -> Result<Response, ReadError> {
     let mail = open(visit).await?;
     let (status, message) =
         match visit.pickup.outside.send(visit.opened_mail_route(), &visit.delivery.recipient, mail).await {

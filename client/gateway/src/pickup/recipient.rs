@@ -26,8 +26,8 @@ use fairpost_proto::threshold::Token;
 use tokio::task::spawn_blocking;
 
 use super::Pickup;
-use super::outside::{Request, Unanswered};
-use crate::metrics::{self, PickUp};
+use super::backends::{Request, VerdictError};
+use crate::metrics::{self, PickupEvent};
 use crate::model::Delivery;
 use crate::model::Report;
 
@@ -37,7 +37,7 @@ const DAY: u64 = 86_400;
 
 /// What came of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answered {
+pub(super) enum DecisionOutcome {
     /// This verdict stands, whatever was asked for. It is stored.
     Verdict(Verdict),
     /// There is none yet: the answer came so late that the cluster is still to find out whether it counts.
@@ -54,7 +54,7 @@ pub(super) enum Answered {
 
 /// Why a mail that was accepted can't be shown.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unopened {
+pub(super) enum OpenError {
     /// The sender has locked something else than it signed.
     #[error("the sender locked something else than it signed")]
     Fraud,
@@ -71,7 +71,7 @@ pub(super) async fn answer(
     delivery: Delivery,
     request: Request,
     authentication: Authentication,
-) -> anyhow::Result<Answered> {
+) -> anyhow::Result<DecisionOutcome> {
     // A task of its own: it goes on if the browser does not wait.
     tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, authentication)).await }).await?
 }
@@ -81,25 +81,25 @@ async fn decide(
     delivery: &Delivery,
     request: Request,
     authentication: Authentication,
-) -> anyhow::Result<Answered> {
+) -> anyhow::Result<DecisionOutcome> {
     let now = fairpost::now();
     let Some(part) = pickup.gateway.store.files().read(&delivery.sealed_file()).await? else {
-        return Ok(Answered::Gone);
+        return Ok(DecisionOutcome::Gone);
     };
     let mail = spawn_blocking(|| SealedMail::read(part)).await?.context("a stored sealed mail")?;
     let request = if now >= delivery.expires { Request::Ask } else { request };
     let Some(identity) = identity(pickup, delivery, &mail, Some(authentication)).await? else {
-        return Ok(Answered::ForeignKey);
+        return Ok(DecisionOutcome::ForeignKey);
     };
     let outcome = match pickup.outside.request(&delivery.cluster, request, &identity, &mail).await {
         Ok(Some(outcome)) => outcome,
-        Ok(None) => return undecided(pickup, delivery, Answered::Undecided).await,
-        Err(Unanswered::Client(client::Error::Rejected(rejection)))
+        Ok(None) => return undecided(pickup, delivery, DecisionOutcome::Undecided).await,
+        Err(VerdictError::Client(client::Error::Rejected(rejection)))
             if matches!(rejection.reason, Reason::TooLate | Reason::Undecided) =>
         {
-            return undecided(pickup, delivery, Answered::Undecided).await;
+            return undecided(pickup, delivery, DecisionOutcome::Undecided).await;
         }
-        Err(Unanswered::Client(client::Error::Rejected(rejection)))
+        Err(VerdictError::Client(client::Error::Rejected(rejection)))
             if matches!(rejection.reason, Reason::Certificate | Reason::Invalid) =>
         {
             tracing::warn!(
@@ -111,11 +111,11 @@ async fn decide(
             if let Some(sent) = store.mail_by_exchange(&delivery.exchange).await? {
                 store.add_report(&sent.id, &Report::CertificateRejected, None).await?;
             }
-            return Ok(Answered::CertificateRejected);
+            return Ok(DecisionOutcome::CertificateRejected);
         }
-        Err(Unanswered::Client(error)) if error.is_retryable() => {
+        Err(VerdictError::Client(error)) if error.is_retryable() => {
             tracing::warn!(exchange = delivery.exchange, %error, "a recipient's answer has not reached the cluster");
-            return undecided(pickup, delivery, Answered::Unreachable).await;
+            return undecided(pickup, delivery, DecisionOutcome::Unreachable).await;
         }
         Err(error) => return Err(error).context("the cluster does not take a recipient's answer"),
     };
@@ -127,15 +127,19 @@ async fn decide(
         pickup.gateway.customers.adopt(&identity).await?;
     }
     match outcome.verdict {
-        Verdict::Released => metrics::picked_up(PickUp::Accepted),
-        Verdict::Refused => metrics::picked_up(PickUp::Refused),
+        Verdict::Released => metrics::picked_up(PickupEvent::Accepted),
+        Verdict::Refused => metrics::picked_up(PickupEvent::Refused),
         Verdict::Withdrawn | Verdict::Expired => {}
     }
-    Ok(Answered::Verdict(outcome.verdict))
+    Ok(DecisionOutcome::Verdict(outcome.verdict))
 }
 
 /// The recipient has signed, and the cluster may have it: his answer may count though he does not come again.
-async fn undecided(pickup: &Pickup, delivery: &Delivery, answered: Answered) -> anyhow::Result<Answered> {
+async fn undecided(
+    pickup: &Pickup,
+    delivery: &Delivery,
+    answered: DecisionOutcome,
+) -> anyhow::Result<DecisionOutcome> {
     pickup.gateway.store.hurry_exchange(&delivery.exchange).await?;
     Ok(answered)
 }
@@ -186,23 +190,23 @@ pub(super) async fn prove(pickup: &Pickup, delivery: &Delivery) -> anyhow::Resul
 }
 
 /// The sealed mail, and the identity with which it was accepted.
-async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, Arc<Identity>), Unopened> {
-    let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(Unopened::Gone)?;
+async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, Arc<Identity>), OpenError> {
+    let part = pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(OpenError::Gone)?;
     let mail = spawn_blocking(|| SealedMail::read(part)).await.context("reading a sealed mail")?;
     let mail = mail.context("a stored sealed mail")?;
     let identity = identity(pickup, delivery, &mail, None).await?;
-    Ok((mail, identity.ok_or(Unopened::Gone)?))
+    Ok((mail, identity.ok_or(OpenError::Gone)?))
 }
 
 /// The proof that the sender of this mail locked something else than it signed: it convinces together with the sealed mail.
-pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, Unopened> {
+pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, OpenError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("the proof of a sender's fraud")?)
 }
 
 /// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.
-pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, Unopened> {
+pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, OpenError> {
     let token = delivery.token.as_deref().context("there is no token yet")?;
     let token = Token::parse(token).context("a token in the database")?;
     let (mail, identity) = accepted(pickup, delivery).await?;
@@ -210,12 +214,12 @@ pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, 
     opened.await.context("opening a mail")?
 }
 
-fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, Unopened> {
+fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenError> {
     let lock = mail.lock_for(identity.sealing_key()).context("the lock of a stored mail")?;
     let mut content = Spool::new().context("no room for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
         Ok(_) => {}
-        Err(sealed::Error::Garbage(_)) => return Err(Unopened::Fraud),
+        Err(sealed::Error::Garbage(_)) => return Err(OpenError::Fraud),
         Err(error) => return Err(anyhow::Error::new(error).context("opening a stored mail").into()),
     }
     content.rewind().context("the opened mail")?;

@@ -9,7 +9,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use fairpost::{Address, Protocol, Timestamp, Verdict};
 
-use super::outside::Route;
+use super::backends::Route;
 use super::{Pickup, page, sessions};
 use crate::brand::Brand;
 use crate::i18n::{Catalog, Texts};
@@ -63,7 +63,7 @@ pub(super) struct Visit {
 
 /// How a mail stands for its recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum MailState {
     /// It can be accepted.
     Open,
     /// It was accepted.
@@ -93,7 +93,7 @@ impl Visit {
     /// Whether the mail was accepted, and this browser may read it.
     pub(super) async fn may_read(&self) -> anyhow::Result<bool> {
         let store = &self.pickup.gateway.store;
-        Ok(self.standing() == Standing::Accepted
+        Ok(self.standing() == MailState::Accepted
             && sessions::is_open(store, &self.delivery.link, &self.cookies, self.now).await?)
     }
 
@@ -130,23 +130,23 @@ impl Visit {
     }
 
     /// How the mail stands, as far as this gateway knows. Nobody else is asked.
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn standing(&self) -> MailState {
         let delivery = &self.delivery;
         match delivery.verdict.and_then(Verdict::from_code) {
-            Some(Verdict::Released) => return Standing::Accepted,
-            Some(verdict) => return Standing::Ended(verdict),
+            Some(Verdict::Released) => return MailState::Accepted,
+            Some(verdict) => return MailState::Ended(verdict),
             None => {}
         }
         // A sender of this provider may have learnt more.
         match self.mail.as_ref().map(|mail| mail.stage) {
-            Some(Stage::Accepted) => Standing::Accepted,
-            Some(Stage::Refused) => Standing::Ended(Verdict::Refused),
-            Some(Stage::Expired) => Standing::Ended(Verdict::Expired),
-            Some(Stage::Withdrawn | Stage::Undeliverable) => Standing::Ended(Verdict::Withdrawn),
-            _ if self.now < delivery.expires => Standing::Open,
+            Some(Stage::Accepted) => MailState::Accepted,
+            Some(Stage::Refused) => MailState::Ended(Verdict::Refused),
+            Some(Stage::Expired) => MailState::Ended(Verdict::Expired),
+            Some(Stage::Withdrawn | Stage::Undeliverable) => MailState::Ended(Verdict::Withdrawn),
+            _ if self.now < delivery.expires => MailState::Open,
             // Whoever has accepted a mail had an identity before.
-            _ if delivery.identity.is_some() || delivery.protocol == Protocol::Cmp2 => Standing::Late,
-            _ => Standing::Ended(Verdict::Expired),
+            _ if delivery.identity.is_some() || delivery.protocol == Protocol::Cmp2 => MailState::Late,
+            _ => MailState::Ended(Verdict::Expired),
         }
     }
 

@@ -40,7 +40,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::model::{Mail, Progress, Task};
-use crate::store::tasks::{LEASE, Taken};
+use crate::store::tasks::{LEASE, LeasedTask};
 use crate::{Gateway, metrics};
 
 /// So many are done at a time.
@@ -90,13 +90,13 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
 }
 
 /// Takes tasks, each with its mail, if that is still there.
-async fn take(gateway: &Gateway, limit: usize) -> Vec<(Taken, Option<Mail>)> {
+async fn take(gateway: &Gateway, limit: usize) -> Vec<(LeasedTask, Option<Mail>)> {
     let taking = async {
         let taken =
             gateway.store.take_tasks(fairpost::now(), u32::try_from(limit).unwrap_or(u32::MAX)).await?;
         let ids: Vec<&str> = taken.iter().map(|taken| taken.task.mail()).collect();
         let mails = gateway.store.mails_by_id(&ids).await?;
-        let with_mail = |taken: Taken| {
+        let with_mail = |taken: LeasedTask| {
             let mail = mails.iter().find(|mail| mail.id == taken.task.mail()).cloned();
             (taken, mail)
         };
@@ -112,7 +112,7 @@ async fn take(gateway: &Gateway, limit: usize) -> Vec<(Taken, Option<Mail>)> {
 }
 
 /// Does a task once, and writes down what came of it.
-async fn attempt(gateway: Arc<Gateway>, taken: Taken, mail: Option<Mail>) {
+async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
     let (began, task) = (Instant::now(), &taken.task);
     let done = tokio::select! {
         done = timeout(LIMIT, Box::pin(perform(&gateway, task, mail))) => {
@@ -137,7 +137,7 @@ async fn attempt(gateway: Arc<Gateway>, taken: Taken, mail: Option<Mail>) {
 }
 
 /// Keeps a task from others while it is being done.
-async fn keep(gateway: &Gateway, taken: &Taken) -> Infallible {
+async fn keep(gateway: &Gateway, taken: &LeasedTask) -> Infallible {
     loop {
         sleep(Duration::from_millis(LEASE.millis()) / 3).await;
         if let Err(error) = gateway.store.renew(taken, fairpost::now()).await {

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use fairpost::client::Disclosure;
 use fairpost::{Identity, Protocol, SealedMail, Verdict};
 
-use super::schedule::{self, Pace};
+use super::schedule::{self, PollSchedule};
 use crate::clusters::Cluster;
 use crate::model::{Delivery, Mail, Progress, Stage, Task};
 use crate::{Gateway, evidence, metrics};
@@ -22,13 +22,13 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progre
     if mail.stage.is_end() {
         return Ok(Progress::Done);
     }
-    let question = Question::open(gateway, &mail).await?;
+    let question = VerdictQuery::open(gateway, &mail).await?;
     let delivery = gateway.store.delivery_by_exchange(&mail.exchange).await?;
     // The recipient has heard it on his page.
     if delivery.as_ref().is_some_and(|delivery| delivery.verdict.is_some()) {
         return question.settle(gateway, &mail).await;
     }
-    let Question { cluster, identity, header } = &question;
+    let VerdictQuery { cluster, identity, header } = &question;
     let began = Instant::now();
     let outcome = Box::pin(cluster.client.status(identity, header)).await?;
     metrics::cluster_answered(began.elapsed());
@@ -38,21 +38,22 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<Progre
             let grace = cluster.trust().view().parameters().grace;
             let is_untouched =
                 |delivery: Delivery| delivery.protocol == Protocol::Cmp1 && delivery.identity.is_none();
-            let pace = if delivery.is_some_and(is_untouched) { Pace::HERE } else { Pace::ELSEWHERE };
+            let pace =
+                if delivery.is_some_and(is_untouched) { PollSchedule::HERE } else { PollSchedule::ELSEWHERE };
             Ok(Progress::Again(schedule::next(pace, fairpost::now(), mail.created, mail.expires, grace)))
         }
     }
 }
 
 /// Who asks which cluster about which mail.
-pub(super) struct Question<'g> {
+pub(super) struct VerdictQuery<'g> {
     pub(super) cluster: &'g Cluster,
     pub(super) identity: Arc<Identity>,
     /// The sealed mail, without its content.
     pub(super) header: SealedMail,
 }
 
-impl<'g> Question<'g> {
+impl<'g> VerdictQuery<'g> {
     pub(super) async fn open(gateway: &'g Gateway, mail: &Mail) -> anyhow::Result<Self> {
         let cluster = gateway.clusters.get(&mail.cluster)?;
         let header = header(gateway, mail).await?;

@@ -3,7 +3,7 @@
 use fairpost::Span;
 
 use super::deliver::invitation;
-use super::poll::Question;
+use super::poll::VerdictQuery;
 use crate::Gateway;
 use crate::model::{Mail, Progress, Stage, Step};
 use crate::smtp::{self, ReturnPath};
@@ -25,7 +25,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
         return Ok(Progress::Again(now.plus(INVITATION_WAIT)));
     }
     // The recipient may have answered elsewhere since the last poll, and only the cluster knows.
-    let Question { cluster, identity, header } = Question::open(gateway, &mail).await?;
+    let VerdictQuery { cluster, identity, header } = VerdictQuery::open(gateway, &mail).await?;
     let verdict = cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await??;
     if verdict.is_some() {
         store.hurry_exchange(&mail.exchange).await?;

@@ -4,7 +4,7 @@ use fairpost::{Span, Timestamp};
 
 /// How often a cluster is asked.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pace {
+pub(super) struct PollSchedule {
     /// The pause is the time that a mail has waited, divided by this.
     part: u64,
     /// The shortest pause, in milliseconds.
@@ -13,7 +13,7 @@ pub(super) struct Pace {
     longest: u64,
 }
 
-impl Pace {
+impl PollSchedule {
     /// For a mail whose recipient answers elsewhere.
     pub(super) const ELSEWHERE: Self = Self { part: 10, shortest: 10_000, longest: 3_600_000 };
     /// For a mail whose recipient has a page here, and has signed nothing yet: what he does there is known at once, and hardly anybody takes
@@ -24,7 +24,7 @@ impl Pace {
 /// The next time to ask for a mail that is undecided at `now`. It was made at `created`, and nobody can accept it from `expires` on; the cluster
 /// can say that it has expired once `grace` has passed as well.
 pub(super) fn next(
-    pace: Pace,
+    pace: PollSchedule,
     now: Timestamp,
     created: Timestamp,
     expires: Timestamp,
@@ -32,7 +32,7 @@ pub(super) fn next(
 ) -> Timestamp {
     let end = expires.plus(grace);
     // From the end on each moment may bring the verdict: the cluster's clock may be another, or its servers be busy.
-    let (pace, since) = if now < end { (pace, created) } else { (Pace::ELSEWHERE, end) };
+    let (pace, since) = if now < end { (pace, created) } else { (PollSchedule::ELSEWHERE, end) };
     let pause = (now.distance(since).millis() / pace.part).clamp(pace.shortest, pace.longest);
     let next = now.plus(Span::from_millis(pause));
     [expires, end].into_iter().find(|edge| now < *edge && *edge < next).unwrap_or(next)
@@ -47,7 +47,7 @@ mod tests {
         let created = Timestamp::from_seconds(1_800_000_000).unwrap();
         let (expires, grace) = (created.plus(Span::from_seconds(3 * 86_400)), Span::from_seconds(60));
         let end = expires.plus(grace);
-        for (pace, most) in [(Pace::ELSEWHERE, 150), (Pace::HERE, 25)] {
+        for (pace, most) in [(PollSchedule::ELSEWHERE, 150), (PollSchedule::HERE, 25)] {
             let next = |now| next(pace, now, created, expires, grace);
             let mut asked = vec![created];
             while *asked.last().unwrap() < end {
@@ -59,7 +59,7 @@ mod tests {
         }
         // Who accepts elsewhere after an hour is not kept waiting for more than a few minutes.
         let hour = created.plus(Span::from_seconds(3600));
-        let later = next(Pace::ELSEWHERE, hour, created, expires, grace);
+        let later = next(PollSchedule::ELSEWHERE, hour, created, expires, grace);
         assert!(later <= hour.plus(Span::from_seconds(360)));
     }
 }

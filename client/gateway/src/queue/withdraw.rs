@@ -2,7 +2,7 @@
 
 use fairpost::client::Error;
 
-use super::poll::{Question, poll};
+use super::poll::{VerdictQuery, poll};
 use crate::Gateway;
 use crate::model::{Mail, Progress};
 
@@ -11,8 +11,8 @@ pub(super) async fn withdraw(gateway: &Gateway, mail: Mail) -> anyhow::Result<Pr
     if mail.stage.is_end() {
         return Ok(Progress::Done);
     }
-    let question = Question::open(gateway, &mail).await?;
-    let Question { cluster, identity, header } = &question;
+    let question = VerdictQuery::open(gateway, &mail).await?;
+    let VerdictQuery { cluster, identity, header } = &question;
     match Box::pin(cluster.client.withdraw(identity, header)).await {
         // If another verdict stands, that is the mail's end.
         Ok(_) => question.settle(gateway, &mail).await,

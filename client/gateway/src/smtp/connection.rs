@@ -22,7 +22,7 @@ const MAX_ANSWER: usize = 64 << 10;
 
 /// A mail in its envelope.
 #[derive(Debug)]
-pub(crate) struct Letter {
+pub(crate) struct OutgoingMail {
     /// Empty for mails to which nobody is to answer.
     pub(crate) from: String,
     pub(crate) to: String,
@@ -86,7 +86,7 @@ impl Connection {
     }
 
     /// Hands a mail over. After an error the connection is good for nothing more.
-    pub(super) async fn send(&mut self, letter: &mut Letter) -> Result<(), Failure> {
+    pub(super) async fn send(&mut self, letter: &mut OutgoingMail) -> Result<(), Failure> {
         let commands = self.commands(letter).map_err(Failure::Early)?;
         if self.features.has_capability(EXT_PIPELINING) {
             self.write(commands.concat().as_bytes()).await.map_err(Failure::Early)?;
@@ -108,7 +108,7 @@ impl Connection {
         }
     }
 
-    fn commands(&self, letter: &mut Letter) -> io::Result<[String; 3]> {
+    fn commands(&self, letter: &mut OutgoingMail) -> io::Result<[String; 3]> {
         let mut parameters = String::new();
         if self.features.has_capability(EXT_SIZE) {
             parameters.push_str(&format!(" SIZE={}", letter.mail.size()?));

@@ -22,7 +22,7 @@ use crate::config::{Config, Relay as Settings};
 use crate::files::Content;
 use crate::metrics;
 use crate::model::Mail;
-pub(crate) use connection::Letter;
+pub(crate) use connection::OutgoingMail;
 use connection::{Connection, Failure};
 pub use return_path::ReturnPath;
 
@@ -85,11 +85,11 @@ impl Relay {
         mail: impl Into<Content>,
     ) -> Result<(), Error> {
         let from = from.unwrap_or_default().to_owned();
-        self.hand_over(Letter { from, to: to.to_string(), is_utf8: false, mail: mail.into() }).await
+        self.hand_over(OutgoingMail { from, to: to.to_string(), is_utf8: false, mail: mail.into() }).await
     }
 
     /// The same with an envelope as some other server wrote it.
-    pub(crate) async fn hand_over(&self, mut letter: Letter) -> Result<(), Error> {
+    pub(crate) async fn hand_over(&self, mut letter: OutgoingMail) -> Result<(), Error> {
         let began = Instant::now();
         let handed = match self.room.acquire().await {
             Ok(_place) => self.attempt(&mut letter).await,
@@ -99,7 +99,7 @@ impl Relay {
         handed
     }
 
-    async fn attempt(&self, letter: &mut Letter) -> Result<(), Error> {
+    async fn attempt(&self, letter: &mut OutgoingMail) -> Result<(), Error> {
         // Postfix may have closed it meanwhile. As long as the mail's end was not sent, another connection may be tried.
         if let Some(mut connection) = self.idle() {
             match connection.send(letter).await {

@@ -204,7 +204,7 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
         recipient: ben(),
         mail: mail("From: anna@example.org\r\nSubject: Secret\r\n\r\nHello\r\n"),
         language: Some("de".to_owned()),
-        requested: crate::certify::Requested::default(),
+        requested: crate::certify::RequestedOptions::default(),
         key: None,
         max_bytes: None,
     };

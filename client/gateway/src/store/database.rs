@@ -11,7 +11,7 @@ use sqlx::any::{AnyArguments, AnyConnectOptions, AnyPoolOptions, AnyRow, install
 use sqlx::{Any, AnyConnection, AnyPool, Executor as _, Transaction};
 use tokio::time::timeout;
 
-use super::commits::{Commits, IMMEDIATELY};
+use super::group_commit::{GroupCommit, IMMEDIATELY};
 use super::{Error, Result, schema};
 
 const MAX_CONNECTIONS: u32 = 16;
@@ -31,7 +31,7 @@ pub struct Database(Arc<Connections>);
 struct Connections {
     pool: Mutex<Arc<AnyPool>>,
     /// SQLite's only writer: queueing here is quicker than sleeping on the file lock.
-    sqlite: Option<(AnyPool, Commits)>,
+    sqlite: Option<(AnyPool, GroupCommit)>,
     timeout: Duration,
 }
 
@@ -97,7 +97,7 @@ impl Database {
         };
         let pool = Mutex::new(Arc::new(connect(MAX_CONNECTIONS).await?));
         let writer = if is_sqlite { Some(connect(1).await?) } else { None };
-        let sqlite = writer.map(|writer| (writer.clone(), Commits::new(writer)));
+        let sqlite = writer.map(|writer| (writer.clone(), GroupCommit::new(writer)));
         Ok(Self(Arc::new(Connections { pool, sqlite, timeout })))
     }
 

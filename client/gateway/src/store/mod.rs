@@ -25,7 +25,6 @@
 mod api_keys;
 pub(crate) mod api_requests;
 pub(crate) mod codes;
-mod commits;
 pub mod customers;
 mod database;
 mod deliveries;
@@ -33,6 +32,7 @@ mod directories;
 mod encryption;
 pub mod erasure;
 mod evidence;
+mod group_commit;
 pub mod listing;
 mod logins;
 mod mails;

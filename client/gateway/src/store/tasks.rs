@@ -23,7 +23,7 @@ const fn first(protocol: Protocol) -> Span {
 
 /// A task that was taken, and how often it was before.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct LeasedTask {
     /// The task.
     pub task: Task,
     /// How often it was tried.
@@ -36,7 +36,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> sqlx::Result<Vec<Taken>> {
+    pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> sqlx::Result<Vec<LeasedTask>> {
         let due = sqlx::query("SELECT 1 FROM tasks WHERE due <= $1 LIMIT 1").bind(millis(now));
         if self.database.fetch_optional(due).await?.is_none() {
             return Ok(Vec::new());
@@ -75,7 +75,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn renew(&self, taken: &Taken, now: Timestamp) -> sqlx::Result<()> {
+    pub async fn renew(&self, taken: &LeasedTask, now: Timestamp) -> sqlx::Result<()> {
         self.put_off(taken, now.plus(LEASE), taken.tries).await
     }
 
@@ -85,12 +85,12 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written. Then the task is done again once its lease is over.
-    pub async fn put_back(&self, taken: &Taken, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
+    pub async fn put_back(&self, taken: &LeasedTask, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
         self.put_off(taken, at, if is_failed { taken.tries } else { 0 }).await
     }
 
     /// Sets a task's time and tries, unless it was taken or hurried since.
-    async fn put_off(&self, taken: &Taken, at: Timestamp, tries: u32) -> sqlx::Result<()> {
+    async fn put_off(&self, taken: &LeasedTask, at: Timestamp, tries: u32) -> sqlx::Result<()> {
         let (name, before) = (taken.task.name(), taken.tries);
         let change = self.database.change(move |connection| {
             Box::pin(async move {
@@ -183,7 +183,7 @@ async fn lease(
     is_sqlite: bool,
     now: Timestamp,
     limit: u32,
-) -> sqlx::Result<Vec<Taken>> {
+) -> sqlx::Result<Vec<LeasedTask>> {
     // What another gateway takes at this moment is left to it. SQLite has one writer at a time.
     let lock = if is_sqlite { "" } else { "FOR UPDATE SKIP LOCKED" };
     let query = format!(
@@ -195,7 +195,7 @@ async fn lease(
     for row in query.fetch_all(connection).await? {
         let (name, tries): (String, i64) = (row.try_get("name")?, row.try_get("tries")?);
         if let Some(task) = Task::from_name(&name) {
-            taken.push(Taken { task, tries: u32::try_from(tries).unwrap_or(u32::MAX) });
+            taken.push(LeasedTask { task, tries: u32::try_from(tries).unwrap_or(u32::MAX) });
         }
     }
     Ok(taken)

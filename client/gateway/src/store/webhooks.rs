@@ -32,7 +32,7 @@ pub(crate) struct Endpoint {
 
 /// An event that an endpoint is to get.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Call {
+pub(crate) struct PendingDelivery {
     pub(crate) event: String,
     pub(crate) webhook: String,
     /// When the event came about.
@@ -61,7 +61,7 @@ impl Endpoint {
     }
 }
 
-impl Call {
+impl PendingDelivery {
     fn from_row(row: &AnyRow) -> sqlx::Result<Self> {
         let (due, tries): (i64, i64) = (row.try_get("due")?, row.try_get("tries")?);
         Ok(Self {
@@ -149,7 +149,7 @@ impl Endpoints {
         kind: &str,
         sender: &Address,
         now: Timestamp,
-    ) -> sqlx::Result<Vec<Call>> {
+    ) -> sqlx::Result<Vec<PendingDelivery>> {
         let known = self.known_calls(event).await?;
         if !known.is_empty() {
             return Ok(known);
@@ -183,13 +183,13 @@ impl Endpoints {
         self.known_calls(event).await
     }
 
-    pub(crate) async fn known_calls(&self, event: &str) -> sqlx::Result<Vec<Call>> {
+    pub(crate) async fn known_calls(&self, event: &str) -> sqlx::Result<Vec<PendingDelivery>> {
         let rows = sqlx::query("SELECT * FROM api_calls WHERE event = $1").bind(event);
-        self.database.fetch_all(rows).await?.iter().map(Call::from_row).collect()
+        self.database.fetch_all(rows).await?.iter().map(PendingDelivery::from_row).collect()
     }
 
     /// Has nobody else try this call before `until`. Gives `false` if somebody has it already.
-    pub(crate) async fn lease(&self, call: &Call, until: Timestamp) -> sqlx::Result<bool> {
+    pub(crate) async fn lease(&self, call: &PendingDelivery, until: Timestamp) -> sqlx::Result<bool> {
         let query =
             "UPDATE api_calls SET due = $4, tries = tries + 1 WHERE event = $1 AND webhook = $2 AND due = $3";
         let query =
@@ -198,7 +198,7 @@ impl Endpoints {
     }
 
     /// When a call is to be tried next; none: never again.
-    pub(crate) async fn set_due(&self, call: &Call, due: Option<Timestamp>) -> sqlx::Result<()> {
+    pub(crate) async fn set_due(&self, call: &PendingDelivery, due: Option<Timestamp>) -> sqlx::Result<()> {
         let query =
             sqlx::query("UPDATE api_calls SET due = $3 WHERE event = $1 AND webhook = $2").bind(&call.event);
         self.database.execute(query.bind(&call.webhook).bind(due.map_or(OVER, millis))).await?;

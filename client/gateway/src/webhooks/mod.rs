@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! An event goes to each endpoint by itself: what one has taken it does not get again because another is dead. The task
-//! [`Call`](crate::model::Task::Call) of an event stays until each endpoint has it, or was given up (`PAUSES`).
+//! [`PendingDelivery`](crate::model::Task::Call) of an event stays until each endpoint has it, or was given up (`PAUSES`).
 //!
 //! # Guarantees
 //!
@@ -11,7 +11,7 @@
 //! - A slow endpoint delays no other, and no other task: whoever does the task waits for `MOMENT` at most, and of one endpoint's calls no more than
 //!   `ABREAST` are under way (`a_slow_endpoint_delays_no_other`).
 
-mod guard;
+mod client;
 pub(crate) mod signature;
 
 use std::collections::HashMap;
@@ -28,10 +28,10 @@ use tokio::time::timeout;
 
 use crate::model::{Event, Mail, Progress, Stage};
 use crate::store::Store;
-use crate::store::webhooks::{Call, Endpoint, Endpoints};
+use crate::store::webhooks::{Endpoint, Endpoints, PendingDelivery};
 use crate::vault::Vault;
 use crate::{config, metrics};
-use guard::{Caller, PATIENCE};
+use client::{PATIENCE, WebhookClient};
 
 /// The pause after each try, in seconds; after the last one, three days after the first try, the event is given up. As the Standard Webhooks
 /// specification has it.
@@ -51,7 +51,7 @@ const ABREAST: usize = 32;
 #[derive(Clone)]
 pub struct Webhooks {
     pub(crate) endpoints: Endpoints,
-    caller: Caller,
+    caller: WebhookClient,
     vault: Vault,
     under_way: Arc<Mutex<HashMap<String, usize>>>,
 }
@@ -64,7 +64,8 @@ impl Webhooks {
     /// When [`config::Api::internal_webhooks`] is malformed.
     pub fn new(settings: Option<&config::Api>, store: &Store, vault: &Vault) -> anyhow::Result<Self> {
         let internal = settings.map_or(&[][..], |settings| &settings.internal_webhooks);
-        let (endpoints, caller, vault) = (Endpoints::new(store), Caller::new(internal)?, vault.clone());
+        let (endpoints, caller, vault) =
+            (Endpoints::new(store), WebhookClient::new(internal)?, vault.clone());
         Ok(Self { endpoints, caller, vault, under_way: Arc::default() })
     }
 
@@ -127,7 +128,7 @@ impl Webhooks {
     }
 
     /// Tries one endpoint, and notes what came of it.
-    async fn attempt(&self, call: &Call, body: &str, now: Timestamp) -> anyhow::Result<()> {
+    async fn attempt(&self, call: &PendingDelivery, body: &str, now: Timestamp) -> anyhow::Result<()> {
         let endpoint =
             self.endpoints.get(&call.webhook).await?.filter(|endpoint| endpoint.disabled.is_none());
         let Some(endpoint) = endpoint else { return Ok(self.endpoints.set_due(call, None).await?) };

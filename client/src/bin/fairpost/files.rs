@@ -20,19 +20,19 @@ use fairpost::spool::Spool;
 use fairpost::trust::{self, Trust};
 use fairpost_proto::ids::Span;
 
+use crate::duration::duration;
 use crate::exit::Usage;
-use crate::newest::{self, Caching};
-use crate::span::span;
+use crate::trust_cache::{self, CachingClient};
 
 /// Who asks.
 #[derive(Debug, Args)]
-pub(crate) struct Who {
+pub(crate) struct IdentityArgs {
     /// Your identity.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_IDENTITY", value_parser = named())]
     pub(crate) identity: PathBuf,
 }
 
-impl Who {
+impl IdentityArgs {
     pub(crate) fn load(&self) -> anyhow::Result<Identity> {
         load_identity(&self.identity)
     }
@@ -68,7 +68,7 @@ pub(crate) fn load_identity(path: &Path) -> anyhow::Result<Identity> {
 #[derive(Debug, Args)]
 pub(crate) struct Exchange {
     #[command(flatten)]
-    who: Who,
+    who: IdentityArgs,
     #[command(flatten)]
     cluster: Cluster,
     /// How long to try, over all nodes: 30s, 2m. More than 30s also gives each node more time, as over a slow network.
@@ -80,23 +80,23 @@ pub(crate) struct Exchange {
 }
 
 /// What [`Exchange`] names, read.
-pub(crate) struct Opened {
+pub(crate) struct LoadedExchange {
     pub(crate) identity: Identity,
-    pub(crate) client: Caching,
+    pub(crate) client: CachingClient,
     pub(crate) mail: SealedMail,
 }
 
 impl Exchange {
     /// Who asks, and the client that asks; the mail is not read. To be called in a Tokio runtime.
-    pub(crate) fn asker(&self) -> anyhow::Result<(Identity, Caching)> {
-        let (identity, trust) = (self.who.load()?, newest::or_cached(self.cluster.load()?));
-        Ok((identity, Caching(Client::new(trust, patience(self.timeout))?)))
+    pub(crate) fn asker(&self) -> anyhow::Result<(Identity, CachingClient)> {
+        let (identity, trust) = (self.who.load()?, trust_cache::or_cached(self.cluster.load()?));
+        Ok((identity, CachingClient(Client::new(trust, patience(self.timeout))?)))
     }
 
     /// Reads all of it. To be called in a Tokio runtime.
-    pub(crate) fn load(&self) -> anyhow::Result<Opened> {
+    pub(crate) fn load(&self) -> anyhow::Result<LoadedExchange> {
         let (identity, client) = self.asker()?;
-        Ok(Opened { identity, client, mail: sealed_mail(&self.mail)? })
+        Ok(LoadedExchange { identity, client, mail: sealed_mail(&self.mail)? })
     }
 
     /// All files that it names.

@@ -17,11 +17,11 @@ use fairpost_proto::terms::Address;
 
 use crate::exit::{Exit, Usage};
 use crate::files::{named, open, shown, write};
-use crate::newest;
 use crate::show::print;
+use crate::trust_cache;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Subcommands {
     /// Make new keys for an address. A certificate request goes to standard output, or, with --ca, a certificate into
     /// the identity at once.
     #[command(after_help = "Example:\n  fairpost identity new anna@example.org --out anna.id > anna.csr")]
@@ -78,7 +78,7 @@ pub(crate) enum Verb {
     Check(check::Check),
 }
 
-impl Verb {
+impl Subcommands {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let now = fairpost::now();
         match self {
@@ -186,10 +186,10 @@ fn certify(
     now: Timestamp,
 ) -> anyhow::Result<Certified> {
     if let Some(cluster) = cluster {
-        return Ok(identity.certify(bundle, Some(&newest::load(cluster)?), now)?);
+        return Ok(identity.certify(bundle, Some(&trust_cache::load(cluster)?), now)?);
     }
     let Some(cluster) = exported_cluster() else { return Ok(identity.certify(bundle, None, now)?) };
-    let why = match newest::load(&cluster) {
+    let why = match trust_cache::load(&cluster) {
         Ok(trust) => match identity.certify(bundle, Some(&trust), now) {
             Err(error @ CertifyError::NotBelieved { .. }) => error.to_string(),
             certified => return Ok(certified?),

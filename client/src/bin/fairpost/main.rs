@@ -11,21 +11,21 @@ macro_rules! say {
     }};
 }
 
-mod ask;
 mod demo;
+mod duration;
 mod exit;
 mod files;
 mod identity;
-mod judge;
-mod newest;
 mod pdf;
 mod post;
-mod read;
+mod query;
+mod receive;
+mod seal;
 mod shell;
 mod show;
-mod span;
+mod trust_cache;
+mod verify;
 mod watch;
-mod write;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -51,17 +51,17 @@ pub(crate) struct Arguments {
 enum Command {
     /// Make keys, get them certified, hand out a card.
     #[command(subcommand)]
-    Identity(identity::Verb),
-    Seal(write::Seal),
-    Show(read::Show),
-    Open(read::Open),
-    Refuse(read::Refuse),
+    Identity(identity::Subcommands),
+    Seal(seal::Seal),
+    Show(receive::Show),
+    Open(receive::Open),
+    Refuse(receive::Refuse),
     Post(post::Post),
-    Withdraw(ask::Withdraw),
-    Status(ask::Status),
+    Withdraw(query::Withdraw),
+    Status(query::Status),
     Watch(watch::Watch),
-    Proof(ask::MakeProof),
-    Verify(judge::Verify),
+    Proof(query::MakeProof),
+    Verify(verify::Verify),
     Demo(demo::Demo),
     Completions(shell::Completions),
     Man(shell::Man),

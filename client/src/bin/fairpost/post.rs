@@ -10,12 +10,12 @@ use fairpost::{Client, PostingProof, SealedMail, Trust, client};
 use fairpost_proto::posting::Posted;
 use serde::Serialize;
 
-use crate::ask::load_header;
 use crate::exit::Exit;
 use crate::files::{Exchange, Output, block_on, write};
-use crate::newest::Caching;
 use crate::pdf::Pdf;
+use crate::query::load_header;
 use crate::show::{VERSION, names, table};
+use crate::trust_cache::CachingClient;
 
 /// Get the proof of when you posted a mail: for notices whose day counts, accepted or not.
 #[derive(Debug, Args)]
@@ -59,7 +59,7 @@ impl Post {
 /// Has a mail's posting confirmed, and writes the proof to this file.
 pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: &Path) -> anyhow::Result<()> {
     let (proof, posted) = block_on(async {
-        let client = Caching(Client::new(trust.clone(), client::Options::default())?);
+        let client = CachingClient(Client::new(trust.clone(), client::Options::default())?);
         prove(&client, identity, mail).await
     })?;
     write(Some(Destination::find(path)?), &mut proof.to_bytes().as_slice())?;
@@ -83,7 +83,7 @@ fn tell(posted: &Posted) {
 
 /// The JSON form of `fairpost verify` for a proof of posting; null where it does not hold.
 #[derive(Debug, Serialize)]
-pub(crate) struct Sheet {
+pub(crate) struct PostingReport {
     version: u32,
     valid: bool,
     claim: &'static str,
@@ -98,7 +98,7 @@ pub(crate) struct Sheet {
     witnesses: Vec<String>,
 }
 
-impl Sheet {
+impl PostingReport {
     pub(crate) fn new(posted: Option<&Posted>) -> Self {
         Self {
             version: VERSION,

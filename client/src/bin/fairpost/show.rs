@@ -12,7 +12,7 @@ pub(crate) const VERSION: u32 = 1;
 
 /// How to show something.
 #[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct Form {
+pub(crate) struct OutputFormat {
     /// How to show it. The JSON form is stable, and has a version.
     #[arg(short = 'o', long = "format", value_enum, default_value_t)]
     format: Format,
@@ -25,7 +25,7 @@ enum Format {
     Json,
 }
 
-impl Form {
+impl OutputFormat {
     /// Prints `value`, as JSON or as `table` has it.
     pub(crate) fn print<T: Serialize>(
         self,
@@ -61,7 +61,7 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
 
 /// What a sealed mail says about itself.
 #[derive(Debug, Serialize)]
-pub(crate) struct Letter {
+pub(crate) struct MailSummary {
     version: u32,
     exchange: String,
     cluster: String,
@@ -83,7 +83,7 @@ pub(crate) struct Letter {
     pub(crate) too_late: Option<String>,
 }
 
-impl Letter {
+impl MailSummary {
     pub(crate) fn of(mail: &SealedMail) -> Self {
         let terms = mail.terms();
         Self {

@@ -11,10 +11,10 @@ use serde::Serialize;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
-use crate::ask::load_header;
 use crate::exit::Exit;
 use crate::files::{Exchange, block_on};
-use crate::show::{Form, VERSION, meaning, word};
+use crate::query::load_header;
+use crate::show::{OutputFormat, VERSION, meaning, word};
 
 /// Wait for the verdict on a mail that you sent or got, and show it as soon as there is one.
 ///
@@ -26,7 +26,7 @@ pub(crate) struct Watch {
     #[command(flatten)]
     exchange: Exchange,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 /// The JSON form of an event.

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_proto::misconduct::{Act, Misconduct};
+use fairpost_proto::misconduct::{Equivocation, Misconduct};
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
 
@@ -95,7 +95,7 @@ fn verify_says_which_server_contradicted_itself() {
     let (_, member) = trust.view().member_by_key(*guilty.signer()).unwrap();
     let name = member.name.clone();
     let write = |first, second| {
-        let act = Act::Roots(Box::new([first, second]));
+        let act = Equivocation::Roots(Box::new([first, second]));
         desk.write("act", &Misconduct::new(trust.clone(), act).to_bytes());
     };
     write(guilty.clone(), vote(Verdict::Withdrawn));

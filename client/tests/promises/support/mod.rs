@@ -37,7 +37,7 @@ use fairpost_proto::request::Method;
 use fairpost_proto::terms::Address;
 use fairpost_proto::threshold::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::vote::{Certificate, Vote};
 use futures::stream::StreamExt as _;
 use rand::rngs::OsRng;
@@ -134,7 +134,7 @@ impl World {
                 .map(|(commitment, shares)| (commitment, Arc::new(shares)))
                 .unwrap(),
         };
-        let body = Constitution {
+        let body = ClusterConfig {
             members: members.collect(),
             faults: 1,
             commitment,

@@ -65,11 +65,11 @@ impl Connection {
 
     /// Notes that a request has come. It is under way until what this gives is dropped; a connection with none under
     /// way for long is cut.
-    pub fn begin(self: &Arc<Self>) -> UnderWay {
+    pub fn begin(self: &Arc<Self>) -> InFlightGuard {
         let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open += 1;
         usage.begun = true;
-        UnderWay(Arc::clone(self))
+        InFlightGuard(Arc::clone(self))
     }
 
     /// Notes that a request that came over this connection was signed by `key`, and the signature holds.
@@ -124,9 +124,9 @@ impl Connection {
 
 /// A request that is under way.
 #[derive(Debug)]
-pub struct UnderWay(Arc<Connection>);
+pub struct InFlightGuard(Arc<Connection>);
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         let mut usage = self.0.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open = usage.open.saturating_sub(1);

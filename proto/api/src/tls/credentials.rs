@@ -68,7 +68,7 @@ fn start(error: &pem::Error) -> String {
 /// P-256 because common clients do not offer Ed25519 in TLS.
 #[derive(Clone)]
 pub struct Credentials {
-    shown: Shown,
+    shown: CurrentCertificate,
     certificate: CertificateDer<'static>,
     key: Zeroizing<Vec<u8>>,
     peer: PeerCertificate,
@@ -100,7 +100,7 @@ impl Credentials {
         let certified = Arc::new(loaded?);
         // `from_der` lets a pair pass that it can't compare.
         certified.keys_match()?;
-        Ok(Self { shown: Shown(Arc::new(ArcSwap::new(certified))), certificate, key, peer })
+        Ok(Self { shown: CurrentCertificate(Arc::new(ArcSwap::new(certified))), certificate, key, peer })
     }
 
     /// Certificate and key as PEM, in this order. The key is secret and not encrypted.
@@ -146,22 +146,22 @@ impl Credentials {
         self.shown.0.store(new.shown.0.load_full());
     }
 
-    pub(super) fn shown(&self) -> Arc<Shown> {
+    pub(super) fn shown(&self) -> Arc<CurrentCertificate> {
         Arc::new(self.shown.clone())
     }
 }
 
 /// What is shown at the next handshake.
 #[derive(Clone, Debug)]
-pub(super) struct Shown(Arc<ArcSwap<CertifiedKey>>);
+pub(super) struct CurrentCertificate(Arc<ArcSwap<CertifiedKey>>);
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for CurrentCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.load_full())
     }
 }
 
-impl ResolvesClientCert for Shown {
+impl ResolvesClientCert for CurrentCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.0.load_full())
     }

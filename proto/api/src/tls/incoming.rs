@@ -21,10 +21,10 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
+use super::concurrency::{ConcurrencyLimit, ConnectionSlot, Connections, Source};
 use super::connection::Connection;
 use super::peer::{Error, PeerCertificate};
-use super::places::{Connections, Places, Seat, Source};
-use super::portions::Portions;
+use super::yielding::YieldingReader;
 
 /// How long to wait when the system has no file or no memory for a connection: none of them tells when it has.
 const EXHAUSTED: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ pub struct IncomingOptions {
     pub max_connections: usize,
     /// How many of them may come from one [`Source`]. 128.
     pub max_connections_per_source: usize,
-    /// How many connections each of those may have that are [`Known`]: they count for nothing else. 64.
+    /// How many connections each of those may have that are [`IsKnownPeer`]: they count for nothing else. 64.
     pub max_connections_per_known: usize,
     /// How long a stranger's connection may stay after its handshake without a request. 10 s.
     pub first_request: Duration,
@@ -73,7 +73,7 @@ impl Default for IncomingOptions {
 }
 
 /// Tells whether a certificate's holder is somebody whom strangers must not keep out: a member, an operator.
-pub type Known = Arc<dyn Fn(&PeerCertificate) -> bool + Send + Sync>;
+pub type IsKnownPeer = Arc<dyn Fn(&PeerCertificate) -> bool + Send + Sync>;
 
 /// Who is at the other end. A service finds it with `request.extensions().get::<ConnectInfo>()`.
 #[derive(Clone, Debug)]
@@ -108,7 +108,7 @@ impl Incoming {
         listener: TcpListener,
         config: Arc<ArcSwap<ServerConfig>>,
         options: IncomingOptions,
-        known: Known,
+        known: IsKnownPeer,
     ) -> Self {
         Self::of_listeners(stream::iter([listener]), config, options, known)
     }
@@ -118,11 +118,11 @@ impl Incoming {
         listeners: impl Stream<Item = TcpListener> + Send + 'static,
         config: Arc<ArcSwap<ServerConfig>>,
         options: IncomingOptions,
-        known: Known,
+        known: IsKnownPeer,
     ) -> Self {
         let connections = Connections {
-            strangers: Places::new(options.max_connections_per_source, options.max_connections),
-            known: Places::new(options.max_connections_per_known, usize::MAX),
+            strangers: ConcurrencyLimit::new(options.max_connections_per_source, options.max_connections),
+            known: ConcurrencyLimit::new(options.max_connections_per_known, usize::MAX),
             handshakes: Arc::default(),
             refused: Arc::default(),
         };
@@ -171,16 +171,16 @@ struct Acceptor {
 #[derive(Clone)]
 struct Seating {
     options: IncomingOptions,
-    known: Known,
+    known: IsKnownPeer,
     connections: Connections,
 }
 
 impl Seating {
-    fn seat(&self, source: Source, peer: Option<&PeerCertificate>) -> Option<Seat> {
+    fn seat(&self, source: Source, peer: Option<&PeerCertificate>) -> Option<ConnectionSlot> {
         let key: Option<KeyId> = peer.filter(|peer| (self.known)(peer)).map(PeerCertificate::identity_key_id);
         let seat = match key {
-            Some(key) => self.connections.known.take(key).map(Seat::Known),
-            None => self.connections.strangers.take(source).map(Seat::Of),
+            Some(key) => self.connections.known.take(key).map(ConnectionSlot::Known),
+            None => self.connections.strangers.take(source).map(ConnectionSlot::Of),
         };
         if seat.is_none() {
             self.connections.refused.fetch_add(1, Ordering::Relaxed);
@@ -297,12 +297,12 @@ async fn shake_hands(
     let seat = seating.seat(remote_addr.ip().into(), peer.as_deref());
     let seat = seat.ok_or_else(|| io::Error::other("too many connections are open, this one is closed"))?;
     let options = seating.options;
-    let cut = matches!(seat, Seat::Of(_)).then(|| Cut {
+    let cut = matches!(seat, ConnectionSlot::Of(_)).then(|| Cut {
         first: options.first_request,
         next: options.idle,
         look: Box::pin(sleep(options.first_request)),
     });
-    let stream = Portions::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
+    let stream = YieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port) };
     Ok(TlsStream { stream, info, cut, _seat: seat })
 }
@@ -336,12 +336,12 @@ fn of_one_connection(error: &io::Error) -> bool {
 
 /// A connection with a finished handshake.
 pub struct TlsStream {
-    stream: Portions<tokio_rustls::server::TlsStream<TcpStream>>,
+    stream: YieldingReader<tokio_rustls::server::TlsStream<TcpStream>>,
     info: ConnectInfo,
     /// None for whom the server knows: those may be silent, and are found dead by pings.
     cut: Option<Cut>,
     /// Its place among the connections that may be open.
-    _seat: Seat,
+    _seat: ConnectionSlot,
 }
 
 impl TlsStream {

@@ -26,24 +26,24 @@
 //! - A pinned client talks to the holder of the pinned identity only: [`client_config`] (tests
 //!   `a_client_refuses_another_identity`, `a_client_refuses_a_forged_binding`).
 //! - A connection that says nothing delays no other: [`Incoming`] (test `a_silent_connection_delays_nobody`).
-//! - Strangers, however many, take no place of members and operators: [`Known`] (test
+//! - Strangers, however many, take no place of members and operators: [`IsKnownPeer`] (test
 //!   `strangers_take_no_place_of_those_who_are_known`). Without a request they are cut (test
 //!   `a_connection_without_a_request_is_cut`), also where nothing can be written (test
 //!   `a_connection_that_takes_nothing_is_cut_as_well`).
 
 mod channel;
+mod concurrency;
 mod config;
 mod connection;
 mod credentials;
 mod incoming;
 mod peer;
-mod places;
-mod portions;
+mod yielding;
 
 pub use channel::{ChannelOptions, ConnectError, Target, TargetError, channel, connect_error};
+pub use concurrency::{ConcurrencyLimit, Connections, Slot, Source};
 pub use config::{Pin, client_config, server_config};
-pub use connection::{Connection, UnderWay};
+pub use connection::{Connection, InFlightGuard};
 pub use credentials::{Credentials, CredentialsError};
-pub use incoming::{ConnectInfo, Incoming, IncomingOptions, Known, TlsStream};
+pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
 pub use peer::{Error, PeerCertificate};
-pub use places::{Connections, Place, Places, Source};

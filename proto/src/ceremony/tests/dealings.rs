@@ -140,7 +140,7 @@ fn who_can_get_no_row_any_more_is_not_counted_on() {
     // Five are left where six have to sign.
     let another = Qualified { context, set: Digest::of(b"another") };
     harness.deliver(sign(another, &identity(liar))).unwrap();
-    let dead = Dead::Members { kind: Kind::Qualified, needed: 6, left: 5 };
+    let dead = AttemptFailure::Members { kind: Kind::Qualified, needed: 6, left: 5 };
     assert_eq!(harness.ceremony.progress().dead, Some(dead));
 }
 
@@ -164,7 +164,7 @@ fn whose_dealing_is_not_its_own_opens_no_row() {
     harness.deliver(sign(Report { context, dealings, complaints: vec![0] }, &identity(1))).unwrap();
     let kept = harness.kept(0);
     let lost = harness.ceremony.next(&identity(0), kept.as_ref(), &mut rng).err();
-    assert!(matches!(lost, Some(Lost::Other { kind: Kind::Dealing })), "{lost:?}");
+    assert!(matches!(lost, Some(MemberError::Other { kind: Kind::Dealing })), "{lost:?}");
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn a_dealing_with_an_open_complaint_waits() {
     }
     assert!(harness.attempt().set.is_none());
     let dealers: Vec<u16> = harness.attempt().dealings[..2].iter().map(|dealt| dealt.dealer).collect();
-    let awaited: Vec<Awaited> = harness.ceremony.progress().awaited;
+    let awaited: Vec<AwaitedMessage> = harness.ceremony.progress().awaited;
     assert_eq!(awaited.len(), 2);
     assert!(awaited.iter().all(|each| each.kind == Kind::Opening && dealers.contains(&each.member)));
 }
@@ -219,7 +219,7 @@ fn who_lacks_a_row_does_not_sign_whatever_was_said_in_its_name() {
 }
 
 /// What a member says now that keeps this.
-fn kinds(harness: &Harness, member: u16, kept: &Kept) -> Vec<Kind> {
+fn kinds(harness: &Harness, member: u16, kept: &MemberSecrets) -> Vec<Kind> {
     let mut rng = ChaCha20Rng::seed_from_u64(3);
     let actions = harness.ceremony.next(&identity(member), Some(kept), &mut rng).unwrap();
     let said = actions.into_iter().filter_map(|action| match action {

@@ -150,8 +150,8 @@ impl Harness {
         self.members().filter(|member| !self.rogues.contains_key(member)).collect()
     }
 
-    pub(super) fn kept(&self, member: u16) -> Option<Kept> {
-        self.disks.get(&member).map(|bytes| Kept::parse(bytes).unwrap())
+    pub(super) fn kept(&self, member: u16) -> Option<MemberSecrets> {
+        self.disks.get(&member).map(|bytes| MemberSecrets::parse(bytes).unwrap())
     }
 
     pub(super) fn share(&self, member: u16) -> Option<KeyShare> {

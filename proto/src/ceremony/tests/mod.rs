@@ -61,7 +61,7 @@ fn even_where_nobody_is_compromised_no_dealer_knows_the_key() {
         harness.deliver(sign(Report { context, dealings, complaints }, &identity(member))).unwrap();
     }
     assert!(harness.attempt().set.is_none());
-    assert_eq!(harness.ceremony.progress().dead, Some(Dead::Dealings { needed: 2, left: 1 }));
+    assert_eq!(harness.ceremony.progress().dead, Some(AttemptFailure::Dealings { needed: 2, left: 1 }));
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn whoever_replays_the_log_has_the_same_state() {
     let mut damaged = harness.disks[&3].clone();
     let end = damaged.len() - 32;
     damaged[end..].fill(0xff);
-    assert!(matches!(Kept::parse(&damaged), Err(Error::Share(_))));
+    assert!(matches!(MemberSecrets::parse(&damaged), Err(Error::Share(_))));
 }
 
 /// All that can be seen of a ceremony from outside, and what each member would do.
@@ -260,7 +260,7 @@ fn who_has_given_its_share_takes_part_in_no_other_attempt() {
     let before = harness.kept(1).unwrap();
     let another = Ceremony::new(Proposal::new("another", draft(6, 1)).unwrap());
     for participants in [vec![0, 1, 2, 3, 4, 5], vec![0, 2, 3, 4, 5]] {
-        let acts = |ceremony: &Ceremony, kept: &Kept| {
+        let acts = |ceremony: &Ceremony, kept: &MemberSecrets| {
             let mut ceremony = ceremony.clone();
             while ceremony.progress().attempt < 2 {
                 let begin = sign(ceremony.begin(participants.clone()), &operator());
@@ -287,7 +287,7 @@ fn honest_until(n: u16, f: usize, stop: impl Fn(Step) -> bool) -> Harness {
         let step = harness.ceremony.progress().step;
         if stop(step) {
             for disk in harness.disks.values_mut() {
-                *disk = Kept::parse(disk).unwrap().back_at(step).to_bytes().to_vec();
+                *disk = MemberSecrets::parse(disk).unwrap().back_at(step).to_bytes().to_vec();
             }
             return harness;
         }
@@ -312,7 +312,7 @@ fn whoever_is_late_at_the_end_still_has_its_share() {
 }
 
 /// What a member is told to keep now.
-fn keeps(ceremony: &Ceremony, member: u16, kept: &Kept) -> Option<Kept> {
+fn keeps(ceremony: &Ceremony, member: u16, kept: &MemberSecrets) -> Option<MemberSecrets> {
     let mut rng = ChaCha20Rng::seed_from_u64(3);
     let actions = ceremony.next(&identity(member), Some(kept), &mut rng).unwrap();
     actions.into_iter().find_map(|action| match action {
@@ -322,7 +322,7 @@ fn keeps(ceremony: &Ceremony, member: u16, kept: &Kept) -> Option<Kept> {
 }
 
 /// Whether it has this member's share of the key that was made.
-fn fits(harness: &Harness, member: u16, kept: &Kept) -> bool {
+fn fits(harness: &Harness, member: u16, kept: &MemberSecrets) -> bool {
     let key = harness.ceremony.outcome().unwrap().genesis.share_keys()[usize::from(member)];
     kept.share().is_some_and(|share| share.public_share() == key)
 }
@@ -331,12 +331,12 @@ fn fits(harness: &Harness, member: u16, kept: &Kept) -> bool {
 fn who_lost_what_it_kept_says_so_and_nothing_else() {
     let harness = honest_until(4, 1, |step| step == Step::Dealing);
     let mut rng = ChaCha20Rng::seed_from_u64(3);
-    let mut next = |kept: Option<&Kept>| harness.ceremony.next(&identity(1), kept, &mut rng);
-    assert!(matches!(next(None), Err(Lost::Nothing { attempt: 1 })));
+    let mut next = |kept: Option<&MemberSecrets>| harness.ceremony.next(&identity(1), kept, &mut rng);
+    assert!(matches!(next(None), Err(MemberError::Nothing { attempt: 1 })));
     let other = Harness::kept(&harness, 2).unwrap();
-    assert!(matches!(next(Some(&other)), Err(Lost::Other { kind: Kind::Join })));
+    assert!(matches!(next(Some(&other)), Err(MemberError::Other { kind: Kind::Join })));
     let foreign = honest(6, 1, 1, CALM).kept(1).unwrap();
-    assert!(matches!(next(Some(&foreign)), Err(Lost::Begin { expected, found }) if expected != found));
+    assert!(matches!(next(Some(&foreign)), Err(MemberError::Begin { expected, found }) if expected != found));
     // Of a later attempt: the log is not read to its end.
     let mut later = harness.ceremony.clone();
     later.apply(&parse(&sign(later.begin(vec![0, 1, 2, 3]), &operator()))).unwrap();
@@ -374,7 +374,7 @@ fn a_dealer_answers_no_more_complaints_than_there_may_be_liars() {
         harness.deliver(sign(Report { context, dealings, complaints }, &identity(member))).unwrap();
     }
     let progress = harness.ceremony.progress();
-    assert_eq!(progress.dead, Some(Dead::Dealings { needed: 2, left: 0 }));
+    assert_eq!(progress.dead, Some(AttemptFailure::Dealings { needed: 2, left: 0 }));
     let mut rng = ChaCha20Rng::seed_from_u64(3);
     for member in harness.members() {
         let kept = harness.kept(member);
@@ -452,7 +452,7 @@ fn who_complains_after_the_set_is_closed_can_sign_once_its_row_is_published() {
     let refusal = harness.deliver(signature.clone()).unwrap_err();
     assert!(matches!(refusal, Refusal::Unresolved { .. }), "{refusal}");
     let awaited = harness.ceremony.progress().awaited;
-    assert!(awaited.contains(&Awaited { member: dealer, kind: Kind::Opening }), "{awaited:?}");
+    assert!(awaited.contains(&AwaitedMessage { member: dealer, kind: Kind::Opening }), "{awaited:?}");
     let kept = harness.kept(dealer);
     let mut rng = ChaCha20Rng::seed_from_u64(3);
     for action in harness.ceremony.next(&identity(dealer), kept.as_ref(), &mut rng).unwrap() {
@@ -479,7 +479,7 @@ fn a_member_says_the_same_again_even_in_another_log() {
     assert_ne!(one.attempt().dealings_digest, other.attempt().dealings_digest);
     // A member that joined and dealt, but has said nothing since.
     let kept = one.kept(1).unwrap();
-    let report = |harness: &Harness, kept: &Kept| {
+    let report = |harness: &Harness, kept: &MemberSecrets| {
         let mut rng = ChaCha20Rng::seed_from_u64(3);
         let actions = harness.ceremony.next(&identity(1), Some(kept), &mut rng).unwrap();
         let mut found = (None, Vec::new());

@@ -129,7 +129,7 @@ fn stopped(before: Size, after: Size, staying: u16, stop: Step) -> Harness {
         let _ = harness.deliver(message);
         if harness.ceremony.progress().step == stop {
             for disk in harness.disks.values_mut() {
-                *disk = Kept::parse(disk).unwrap().back_at(stop).to_bytes().to_vec();
+                *disk = MemberSecrets::parse(disk).unwrap().back_at(stop).to_bytes().to_vec();
             }
             return harness;
         }
@@ -361,7 +361,7 @@ fn once_new_shares_are_fixed_they_stay() {
     harness.run();
     assert!(!harness.check());
     let rogue = *harness.rogues.keys().next().unwrap();
-    assert_eq!(harness.ceremony.progress().awaited, [Awaited { member: rogue, kind: Kind::Ready }]);
+    assert_eq!(harness.ceremony.progress().awaited, [AwaitedMessage { member: rogue, kind: Kind::Ready }]);
     let begin = |harness: &mut Harness| {
         let begin = sign(harness.ceremony.begin(harness.members().collect()), &operator());
         harness.deliver(begin).unwrap_err()

@@ -271,7 +271,7 @@ fn whatever_rogues_do_there_is_a_key_or_a_reason_why_not() {
 }
 
 fn misdeeds(harness: &Harness) -> Vec<(u16, String)> {
-    let named = |misdeed: &Misdeed| (misdeed.member, misdeed.offence.to_string());
+    let named = |misdeed: &Misbehavior| (misdeed.member, misdeed.offence.to_string());
     harness.ceremony.progress().misdeeds.iter().map(named).collect()
 }
 
@@ -387,7 +387,7 @@ fn a_wrong_share_names_its_author() {
         assert_named(&harness, "a share of the genesis token that is none");
         if n != 6 {
             let needed = harness.q() + f;
-            let dead = Some(Dead::Members { kind: Kind::Proof, needed, left: usize::from(n) - f });
+            let dead = Some(AttemptFailure::Members { kind: Kind::Proof, needed, left: usize::from(n) - f });
             assert_eq!(harness.ceremony.progress().dead, dead);
         }
     }
@@ -400,7 +400,7 @@ fn who_signs_another_set_is_named_but_not_convicted() {
     assert_named(&harness, "where this log has");
     let progress = harness.ceremony.progress();
     assert!(progress.misdeeds.iter().all(|misdeed| !misdeed.offence.convicts()));
-    assert_eq!(progress.dead, Some(Dead::Members { kind: Kind::Qualified, needed: 4, left: 3 }));
+    assert_eq!(progress.dead, Some(AttemptFailure::Members { kind: Kind::Qualified, needed: 4, left: 3 }));
 }
 
 #[test]
@@ -409,8 +409,8 @@ fn the_absent_are_awaited_by_name() {
         let harness = ceremony(4, 1, &Rogue::Mute(kind), 3);
         assert!(!harness.check());
         let progress = harness.ceremony.progress();
-        let awaited: Vec<Awaited> =
-            harness.rogues.keys().map(|member| Awaited { member: *member, kind }).collect();
+        let awaited: Vec<AwaitedMessage> =
+            harness.rogues.keys().map(|member| AwaitedMessage { member: *member, kind }).collect();
         assert_eq!((progress.awaited, progress.missing, progress.dead), (awaited, 1, None));
         assert_eq!(misdeeds(&harness), []);
     }

@@ -34,7 +34,7 @@ fn the_first_level_takes_nothing_new() {
 fn a_path_is_remembered_for_its_level() {
     let vector = SECOND.iter().find(|vector| vector.name == "mail-host").unwrap();
     let (chain, anchors) = (Chain::parse(byte_strings(vector, "chain")).unwrap(), anchors(vector));
-    let memo = Memo::default();
+    let memo = VerifyCache::default();
     let judge = |level| chain.verify_once_at(level, &anchors, &memo, ALICE, time(vector, "at")).is_ok();
     assert_eq!([Level::NEWEST, Level::FIRST, Level::NEWEST].map(judge), [true, false, true]);
 }
@@ -216,7 +216,7 @@ proptest! {
         prop_assume!(changed.is_some());
         let changed = changed.unwrap();
         // Whatever level 1 reads, the others read as well.
-        if first::parse(std::slice::from_ref(&changed)).is_ok() {
+        if level1::parse(std::slice::from_ref(&changed)).is_ok() {
             prop_assert!(Certificate::parse(&changed, 0).err().is_none());
         }
         match certificates.get_mut(place) {

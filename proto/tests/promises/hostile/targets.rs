@@ -10,7 +10,7 @@ use fairpost_proto::ceremony::{
 use fairpost_proto::chain::{Anchor, Chain, key_id};
 use fairpost_proto::change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed, Signer};
-use fairpost_proto::entry::{self, Command, Demand, Entry, Head};
+use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::escrow::{Escrow, KeyPart};
 use fairpost_proto::evidence::{self, Answer, Nro, Nrr, Refusal, Withdrawal};
@@ -398,7 +398,8 @@ fn what_the_cluster_keeps_and_hands_out() {
     let world = world();
     let nro = world.nro(|_| {});
     let evidence = world.answer(Verdict::Refused, &nro);
-    let command = Command::Party(Demand { verdict: Verdict::Refused, nro: nro.bytes().to_vec(), evidence });
+    let command =
+        Command::Party(PartyCommand { verdict: Verdict::Refused, nro: nro.bytes().to_vec(), evidence });
     let records = |target: Target| target.places(FILES);
     run(vec![
         records(Target::one_encoding("leaf", |bytes| Leaf::parse(bytes).map(|leaf| leaf.to_bytes())))

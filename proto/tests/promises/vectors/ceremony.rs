@@ -1,7 +1,9 @@
 //! The ceremony that makes a proposal's key.
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::ceremony::{Action, Ceremony, Dealing, Kept, Kind, Message, Opening, Proof, Report};
+use fairpost_proto::ceremony::{
+    Action, Ceremony, Dealing, Kind, MemberSecrets, Message, Opening, Proof, Report,
+};
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
@@ -26,7 +28,7 @@ pub(crate) fn ceremony() -> Vec<Vec<u8>> {
     let mut state = Ceremony::new(proposal());
     let mut log = vec![sign(state.begin(vec![0, 1, 2, 3]), &signing_key(0x41))];
     state.apply(&Message::parse(&log[0]).unwrap()).unwrap();
-    let mut kept: Vec<Option<Kept>> = vec![None, None, None, None];
+    let mut kept: Vec<Option<MemberSecrets>> = vec![None, None, None, None];
     for _ in 0..8 {
         // The dealer opens the row before the last one reports: else the set would be closed without its dealing.
         for place in [1, 0, 2, 3] {

@@ -3,7 +3,7 @@
 use fairpost_proto::binding::{self, Binding};
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Demand, Entry, Head};
+use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
 use fairpost_proto::grant::{self, Grant};
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
 use fairpost_proto::suspicion::{self, Suspicion};
@@ -37,7 +37,7 @@ fn entries_are_taken_as_in_the_vectors() {
     let nro = world.nro(|_| {});
     let command = |verdict: Verdict| {
         let (nro, evidence) = (nro.bytes().to_vec(), world.answer(verdict, &nro));
-        Command::Party(Demand { verdict, nro, evidence })
+        Command::Party(PartyCommand { verdict, nro, evidence })
     };
     let identity = hex::encode(world.members[0].verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "leader": identity, "entry": hex::encode(bytes) });

@@ -1,6 +1,6 @@
 //! Geneses.
 
-use fairpost_proto::view::{Constitution, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Parameters, View};
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};
@@ -267,7 +267,7 @@ fn geneses_are_taken_as_in_the_vectors() {
         "Four servers of which one may be compromised. Other files are about this cluster.",
         &world.genesis,
     );
-    let change = |change: &dyn Fn(&mut Constitution)| {
+    let change = |change: &dyn Fn(&mut ClusterConfig)| {
         let mut constitution = world.constitution();
         change(&mut constitution);
         View::genesis("vectors", constitution).unwrap()

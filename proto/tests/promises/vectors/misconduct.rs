@@ -5,7 +5,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::entry::Head;
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::misconduct::{self, Act, Culprit, Misconduct, Signature, Voted};
+use fairpost_proto::misconduct::{self, Culprit, Equivocation, LeafVote, Misconduct, Signature};
 use fairpost_proto::threshold::{Message, combine, deal};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
@@ -19,9 +19,9 @@ use super::{Made, bytes as field, foreign_trust, same, sealed, second_view, show
 use crate::item::{Item, bytes};
 use crate::world::{World, after, constitution, now, signing_key, world};
 
-fn voted(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> Voted {
+fn voted(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> LeafVote {
     let (vote, proof) = world.vote(member, &leaf, change);
-    Voted { leaf, vote, proof }
+    LeafVote { leaf, vote, proof }
 }
 
 fn rooted(world: &World, member: usize, change: impl FnOnce(&mut Vote)) -> Signed<Vote> {
@@ -42,16 +42,16 @@ fn said(world: &World, verdict: Verdict) -> Signature {
     Signature { exchange, verdict, token: world.token(verdict, exchange) }
 }
 
-fn leaves(first: Voted, second: Voted) -> Act {
-    Act::Leaves(Box::new([first, second]))
+fn leaves(first: LeafVote, second: LeafVote) -> Equivocation {
+    Equivocation::Leaves(Box::new([first, second]))
 }
 
-fn roots(first: Signed<Vote>, second: Signed<Vote>) -> Act {
-    Act::Roots(Box::new([first, second]))
+fn roots(first: Signed<Vote>, second: Signed<Vote>) -> Equivocation {
+    Equivocation::Roots(Box::new([first, second]))
 }
 
-fn entries(first: Signed<Head>, second: Signed<Head>) -> Act {
-    Act::Entries(Box::new([first, second]))
+fn entries(first: Signed<Head>, second: Signed<Head>) -> Equivocation {
+    Equivocation::Entries(Box::new([first, second]))
 }
 
 /// Two votes of a member, for Released and for this verdict, as a file.
@@ -64,20 +64,20 @@ pub(crate) fn two_votes(verdict: Verdict) -> Vec<u8> {
 /// Two tokens on one exchange, as a file.
 pub(crate) fn two_tokens() -> Vec<u8> {
     let world = world();
-    let act = Act::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Expired)]));
+    let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Expired)]));
     Misconduct::new(world.trust.clone(), act).to_bytes()
 }
 
 #[test]
 fn servers_are_convicted_as_in_the_vectors() {
     let (world, mut made) = (world(), Made::default());
-    let misconduct = |act: Act| Misconduct::new(world.trust.clone(), act).to_bytes();
+    let misconduct = |act: Equivocation| Misconduct::new(world.trust.clone(), act).to_bytes();
     let fields = |bytes: &[u8]| json!({ "misconduct": hex::encode(bytes) });
     let (released, withdrawn) = (world.leaf(Verdict::Released), world.leaf(Verdict::Withdrawn));
     let one = |leaf| voted(world, 1, leaf, |_| {});
 
     let server_2 = "server-2 (identity";
-    let mut guilty = |name: &str, meaning: &str, culprit: &str, act: Act| {
+    let mut guilty = |name: &str, meaning: &str, culprit: &str, act: Equivocation| {
         let fields = json!({ "misconduct": hex::encode(misconduct(act)), "culprit": culprit });
         made.valid(name, meaning, fields);
     };
@@ -98,10 +98,10 @@ fn servers_are_convicted_as_in_the_vectors() {
     guilty("two-roots", "A member signed two roots for one size of the log.", server_2, act);
     let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.batch = Digest::of(b"b")));
     guilty("two-heads", "A leader stamped two entries for one place.", server_2, act);
-    let act = Act::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Expired)]));
+    let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Expired)]));
     guilty("two-tokens", "The cluster signed two verdicts.", "at least 2 members", act);
 
-    let mut innocent = |name: &str, meaning: &str, error: &str, act: Act| {
+    let mut innocent = |name: &str, meaning: &str, error: &str, act: Equivocation| {
         made.invalid(name, meaning, error, fields(&misconduct(act)));
     };
     let two = |leaf| voted(world, 2, leaf, |_| {});
@@ -121,7 +121,7 @@ fn servers_are_convicted_as_in_the_vectors() {
         "both statements are for Released at",
         leaves(one(released), one(released)),
     );
-    let borrowed = Voted { leaf: withdrawn, ..one(released) };
+    let borrowed = LeafVote { leaf: withdrawn, ..one(released) };
     innocent(
         "foreign-proof",
         "The vote is for another leaf.",
@@ -146,14 +146,15 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent("next-entry", "The next entry.", "one statement is about entry", act);
     let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.term = 3));
     innocent("next-term", "The same place in another term.", "one statement is about entry 5 of term", act);
-    let act = Act::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Released)]));
+    let act =
+        Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Released)]));
     innocent("same-token", "One token, twice.", "both statements are for Released", act);
     let exchange = world.cmp1.id();
     let other =
         Signature { exchange, verdict: Verdict::Expired, token: world.token(Verdict::Expired, exchange) };
-    let act = Act::Tokens(Box::new([said(world, Verdict::Released), other]));
+    let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), other]));
     innocent("other-exchanges-token", "Two exchanges.", "one statement is about exchange", act);
-    let act = Act::Tokens(Box::new([
+    let act = Equivocation::Tokens(Box::new([
         said(world, Verdict::Released),
         Signature { verdict: Verdict::Expired, ..said(world, Verdict::Released) },
     ]));
@@ -214,7 +215,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     let (view, token) = sealed(second_view());
     let trust = trust_file(&[(view.bytes().to_vec(), token.to_bytes().to_vec())]);
     let trust = Trust::parse(&trust.encode()).unwrap();
-    let later = |act: Act| fields(&Misconduct::new(trust.clone(), act).to_bytes());
+    let later = |act: Equivocation| fields(&Misconduct::new(trust.clone(), act).to_bytes());
     let in_epoch_1 = |member| {
         let other = |vote: &mut Vote| (vote.epoch, vote.log_root) = (1, Digest::of(b"another log"));
         roots(rooted(world, member, |_| {}), rooted(world, member, other))
@@ -293,7 +294,7 @@ fn two_tokens_convict_as_many_as_two_quorums_share() {
         let token = token(&Message::Verdict { cluster, verdict, exchange });
         Signature { exchange, verdict, token }
     };
-    let act = Act::Tokens(Box::new([said(Verdict::Released), said(Verdict::Expired)]));
+    let act = Equivocation::Tokens(Box::new([said(Verdict::Released), said(Verdict::Expired)]));
     let conviction = misconduct::verify(&Misconduct::new(trust.clone(), act), &trust).unwrap();
     assert_eq!(conviction.culprit, Culprit::Members { at_least: 3 });
 }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::ceremony::{
-    Action, Dealing, Kept, Kind, Message, NewShares, Proof, Resharing, ResharingTranscript,
+    Action, Dealing, Kind, MemberSecrets, Message, NewShares, Proof, Resharing, ResharingTranscript,
 };
 use fairpost_proto::threshold::{KeyShare, Polynomial};
 use rand::SeedableRng as _;
@@ -31,21 +31,21 @@ fn parse(message: &[u8]) -> Message {
 }
 
 /// A whole resharing for [`change`], and what the new member was told to keep last.
-static WHOLE: LazyLock<(Vec<Vec<u8>>, Kept)> = LazyLock::new(run);
+static WHOLE: LazyLock<(Vec<Vec<u8>>, MemberSecrets)> = LazyLock::new(run);
 
 fn resharing() -> Vec<Vec<u8>> {
     WHOLE.0.clone()
 }
 
-pub(crate) fn kept_in_resharing() -> Kept {
+pub(crate) fn kept_in_resharing() -> MemberSecrets {
     WHOLE.1.clone()
 }
 
-fn run() -> (Vec<Vec<u8>>, Kept) {
+fn run() -> (Vec<Vec<u8>>, MemberSecrets) {
     let mut state = start();
     let mut log = vec![sign(state.begin(vec![0, 1, 2, 3]), &signing_key(0x41))];
     state.apply(&parse(&log[0])).unwrap();
-    let mut kept: Vec<Option<Kept>> = vec![None, None, None, None];
+    let mut kept: Vec<Option<MemberSecrets>> = vec![None, None, None, None];
     for _ in 0..8 {
         for (place, key) in members().iter().enumerate() {
             let mut rng = ChaCha20Rng::seed_from_u64(place as u64);

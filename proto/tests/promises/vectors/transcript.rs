@@ -2,7 +2,7 @@
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::approval::ApprovedProposal;
-use fairpost_proto::ceremony::{Action, Ceremony, Kept, Kind, Message, Transcript};
+use fairpost_proto::ceremony::{Action, Ceremony, Kind, MemberSecrets, Message, Transcript};
 use fairpost_proto::chain::key_id;
 use fairpost_proto::proposal::Proposal;
 use rand::SeedableRng as _;
@@ -41,7 +41,7 @@ fn log() -> Vec<Vec<u8>> {
     for (attempt, until) in [(1, Kind::Join), (2, Kind::Proof)] {
         let begin = sign(state.begin(vec![0]), &signing_key(OPERATORS[0]));
         say(&mut state, begin);
-        let (mut kept, mut rng) = (None::<Kept>, ChaCha20Rng::seed_from_u64(attempt));
+        let (mut kept, mut rng) = (None::<MemberSecrets>, ChaCha20Rng::seed_from_u64(attempt));
         let mut last = Kind::Begin;
         while last != until {
             for action in state.next(&member(), kept.as_ref(), &mut rng).unwrap() {

@@ -3,7 +3,7 @@
 use fairpost_proto::ids::Digest;
 use fairpost_proto::threshold::{Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::view::{Constitution, View};
+use fairpost_proto::view::{ClusterConfig, View};
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};
@@ -13,7 +13,7 @@ use crate::item::{Item, bytes};
 use crate::world::{foreign_deal, signing_key, token_of, world};
 
 /// The view that follows `view`, changed.
-pub(crate) fn successor(view: &View, change: impl FnOnce(&mut Constitution)) -> View {
+pub(crate) fn successor(view: &View, change: impl FnOnce(&mut ClusterConfig)) -> View {
     let mut constitution = world().constitution();
     change(&mut constitution);
     view.successor(constitution, 9, Digest::of(b"log")).unwrap()

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 
 use super::Site;
-use super::told::Receiver;
+use super::webhooks::Receiver;
 use crate::Gateway;
 use crate::model::Stage;
 use crate::model::{Progress, Task};

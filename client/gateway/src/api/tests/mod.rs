@@ -1,14 +1,14 @@
 //! Tests of the API as a program uses it. Each answer is compared with the description.
 
-mod described;
 mod evidence;
 mod example;
 mod features;
-mod hand_in;
-mod listed;
-mod once;
+mod idempotency;
+mod listing;
+mod openapi;
 mod postgresql;
 mod site;
-mod told;
+mod submit;
+mod webhooks;
 
-use site::{Answer, Site};
+use site::{ApiResponse, Site};

@@ -5,8 +5,8 @@ use fairpost::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use super::Site;
-use super::once::{lose_answers, new_mail, send};
-use super::told::{Receiver, add, tell};
+use super::idempotency::{lose_answers, new_mail, send};
+use super::webhooks::{Receiver, add, tell};
 
 use crate::model::Progress;
 use crate::model::Stage;

@@ -9,16 +9,16 @@ use fairpost::{Address, Protocol, Span, Timestamp};
 use serde_json::Value;
 use tower::ServiceExt as _;
 
-use super::described;
-use crate::api::description;
+use super::openapi;
 use crate::api::keys;
+use crate::api::openapi;
 use crate::api::problem::{self, Problem};
 use crate::model::{Mail, Stage};
 use crate::testing::Provider;
 use crate::{Gateway, api};
 
 /// The description with which all answers are compared.
-static DOCUMENT: LazyLock<Value> = LazyLock::new(description::document);
+static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);
 
 /// A gateway of `example.org` and `example.com`.
 pub(super) struct Site {
@@ -33,7 +33,7 @@ pub(super) struct Site {
 
 /// What a program is answered.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct ApiResponse {
     pub(super) status: u16,
     pub(super) headers: HeaderMap,
     pub(super) body: Vec<u8>,
@@ -75,11 +75,11 @@ impl Site {
         keys::add(database, &self.gateway.config, owner, "Invoices").await.unwrap().1
     }
 
-    pub(super) async fn get(&self, path: &str) -> Answer {
+    pub(super) async fn get(&self, path: &str) -> ApiResponse {
         self.ask(Method::GET, path, &[], "").await
     }
 
-    pub(super) async fn post(&self, path: &str, body: &Value) -> Answer {
+    pub(super) async fn post(&self, path: &str, body: &Value) -> ApiResponse {
         self.ask(Method::POST, path, &[("content-type", "application/json")], body.to_string()).await
     }
 
@@ -90,7 +90,7 @@ impl Site {
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Body>,
-    ) -> Answer {
+    ) -> ApiResponse {
         let mut request = Request::builder().method(method.clone()).uri(path);
         if !headers.iter().any(|(name, _)| *name == "authorization") {
             request = request.header("authorization", format!("Bearer {}", self.key));
@@ -101,8 +101,8 @@ impl Site {
         let response = self.router.clone().oneshot(request.body(body.into()).unwrap()).await.unwrap();
         let (parts, body) = response.into_parts();
         let body = to_bytes(body, usize::MAX).await.unwrap().to_vec();
-        let answer = Answer { status: parts.status.as_u16(), headers: parts.headers, body };
-        described::expect_described(&DOCUMENT, &method, path, &answer);
+        let answer = ApiResponse { status: parts.status.as_u16(), headers: parts.headers, body };
+        openapi::expect_described(&DOCUMENT, &method, path, &answer);
         answer
     }
 
@@ -135,7 +135,7 @@ impl Site {
     }
 }
 
-impl Answer {
+impl ApiResponse {
     pub(super) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap()
     }

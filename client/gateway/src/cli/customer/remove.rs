@@ -8,7 +8,7 @@ use fairpost_gateway::{Config, Gateway};
 use serde::Serialize;
 
 use super::VERSION;
-use crate::cli::show::Form;
+use crate::cli::output::OutputFormat;
 use crate::cli::{Configured, Exit, block_on};
 
 /// Erase a customer's identities, mails, certificates, API keys and webhooks, and say what is kept elsewhere.
@@ -28,7 +28,7 @@ pub(in crate::cli) struct Remove {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Serialize)]

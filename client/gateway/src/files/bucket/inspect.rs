@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{ABSENT, Bucket, Keys, keys};
+use super::{ABSENT, Bucket, Keys, credentials};
 use crate::files::Files;
 
 impl Files {
@@ -14,7 +14,7 @@ impl Files {
 
     /// Whether other users have access to a credentials file.
     pub(crate) fn are_credentials_exposed(path: &Path) -> io::Result<bool> {
-        keys::is_exposed(path)
+        credentials::is_exposed(path)
     }
 
     /// Succeeds if the bucket at `place` reports a missing object as missing.

@@ -31,7 +31,7 @@ impl Sent {
         );
         let gateway = Gateway::open(provider.config(&config)).await.unwrap();
         tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
-        let mut postfix = Postfix::connect(&gateway, Door::Submission).await;
+        let mut postfix = Postfix::connect(&gateway, Endpoint::Submission).await;
         let mail = postfix.certify(&gateway, "ben@example.net", &MAIL.replace("de-AT", "en")).await;
         while !text(&next_mail(&mut signed).await).contains("on its way") {}
         Self { gateway, postfix, mail, signed, unsigned, _provider: provider }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fairpost::spool::Spool;
 
-use crate::mime::{Decoded, Encoding};
+use crate::mime::{Encoding, TransferDecoder};
 
 /// How much is copied at a time.
 const PIECE: u64 = 64 << 10;
@@ -39,7 +39,7 @@ impl Blob {
 
     /// Its content without a transfer encoding. The limit stops forged uuencode, whose lines can claim any length.
     pub(super) fn decoded(&self, encoding: Encoding) -> impl Read + Send + use<> {
-        Decoded::new(self.clone(), encoding).take(2 * self.len() + 1024)
+        TransferDecoder::new(self.clone(), encoding).take(2 * self.len() + 1024)
     }
 
     /// Its first bytes.

@@ -19,7 +19,7 @@ const MAX_ESCAPED: u64 = 4 << 20;
 
 /// HTML in which each picture's URL is replaced.
 #[derive(Default)]
-pub(super) struct Split {
+pub(super) struct ExtractedPictures {
     pub(super) html: Vec<u8>,
     pub(super) is_truncated: bool,
     pub(super) pictures: Vec<Picture>,
@@ -33,8 +33,8 @@ pub(super) struct Picture {
 }
 
 /// Keeps about `limit` bytes of HTML. The new URLs are numbered from `first`.
-pub(super) fn split(content: &Blob, limit: usize, first: usize) -> io::Result<Split> {
-    let (mut split, mut input) = (Split::default(), content.reader());
+pub(super) fn split(content: &Blob, limit: usize, first: usize) -> io::Result<ExtractedPictures> {
+    let (mut split, mut input) = (ExtractedPictures::default(), content.reader());
     let (mut offset, mut is_in_tag) = (0, false);
     while split.html.len() < limit {
         let before = split.html.len();

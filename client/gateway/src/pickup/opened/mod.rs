@@ -35,7 +35,7 @@ use fairpost::Timestamp;
 use fairpost::spool::Spool;
 
 use crate::i18n::Texts;
-use crate::mime::{Decoded, Encoding, Entity};
+use crate::mime::{Encoding, Entity, TransferDecoder};
 use blob::Blob;
 use calendar::Event;
 
@@ -163,6 +163,6 @@ impl Attachment {
     }
 
     pub(super) fn read(&self) -> impl Read + Send + use<> {
-        Decoded::new(self.content.clone(), self.encoding)
+        TransferDecoder::new(self.content.clone(), self.encoding)
     }
 }

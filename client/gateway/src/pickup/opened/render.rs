@@ -11,7 +11,7 @@ use super::{Attachment, Block, Heading, Omission, Outline, Role};
 use crate::i18n::Texts;
 
 /// What the mail's page shows of the text, and says about it.
-pub(crate) struct Rendered {
+pub(crate) struct RenderedMail {
     pub(crate) body: Body,
     pub(crate) omissions: BTreeSet<Omission>,
     /// Where links lead. The frame labels each link, but the mail's styles can cover a label.
@@ -46,7 +46,7 @@ impl Document {
     }
 }
 
-impl Rendered {
+impl RenderedMail {
     /// Whether a file is a picture that belongs to the text and is drawn in it.
     pub(crate) fn is_in_text(&self, file: &Attachment) -> bool {
         file.role == Role::Inline && self.drawn.contains(&file.key)
@@ -55,7 +55,7 @@ impl Rendered {
 
 impl Outline {
     /// The text for the mail's page. HTML is sanitized only to learn what the frame draws and omits.
-    pub(crate) fn page(&self, texts: &Texts) -> Rendered {
+    pub(crate) fn page(&self, texts: &Texts) -> RenderedMail {
         let has_html = self.blocks.iter().any(|block| matches!(block, Block::Html { .. }));
         let mut resources = Resources::new(&self.files, !has_html);
         let body = if self.blocks.is_empty() {
@@ -68,7 +68,7 @@ impl Outline {
         };
         let Resources { mut omissions, drawn, links, .. } = resources;
         omissions.extend(&self.omissions);
-        Rendered { body, omissions, links, drawn }
+        RenderedMail { body, omissions, links, drawn }
     }
 
     /// The text for the sandboxed frame.

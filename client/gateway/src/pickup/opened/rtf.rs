@@ -60,7 +60,7 @@ pub(super) fn decompress(compressed: &[u8], limit: usize) -> Option<(Vec<u8>, bo
     Some((rtf, is_complete))
 }
 
-pub(super) struct Converted {
+pub(super) struct ConvertedBody {
     pub(super) html: String,
     /// Whether the RTF merely encapsulates HTML or plain text. Otherwise fonts, colors and layout are lost.
     pub(super) is_exact: bool,
@@ -98,7 +98,7 @@ struct Converter {
 }
 
 /// Converts RTF to about `limit` bytes of HTML at most, which still has to be sanitized.
-pub(super) fn to_html(mut rtf: &[u8], limit: usize) -> Converted {
+pub(super) fn to_html(mut rtf: &[u8], limit: usize) -> ConvertedBody {
     let mut converter =
         Converter { group: Group { fallback: 1, ..Group::default() }, ..Converter::default() };
     let mut groups = Vec::new();
@@ -136,7 +136,7 @@ pub(super) fn to_html(mut rtf: &[u8], limit: usize) -> Converted {
     }
     converter.flush();
     let Converter { html, is_from_html, is_from_text, .. } = converter;
-    Converted {
+    ConvertedBody {
         html: if is_from_html {
             html
         } else {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{Browser, Page, RECIPIENT, World};
-use crate::pickup::codes::{Checked, Codes};
+use crate::pickup::codes::{CodeCheck, Codes};
 use crate::testing::submit;
 use crate::{Config, Gateway};
 
@@ -110,7 +110,7 @@ async fn guessing_closes_the_factor_for_an_hour() {
     assert_eq!(ben.accept("factor=blue+harbour").await.status, StatusCode::TOO_MANY_REQUESTS);
     assert!(world.signed().is_empty());
     let (key, later) = (format!("{}:factor", ben.link), fairpost::now().plus(Span::from_seconds(3601)));
-    assert_eq!(Codes::of(&world.gateway).count_try(&key, true, later).await.unwrap(), Checked::Right);
+    assert_eq!(Codes::of(&world.gateway).count_try(&key, true, later).await.unwrap(), CodeCheck::Right);
 }
 
 #[tokio::test]

@@ -29,13 +29,13 @@ use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Timestamp, 
 use fairpost_proto::chain::Anchor;
 use fairpost_proto::ids::{ExchangeId, KeyId};
 use fairpost_proto::threshold::{self, KeyShare, Message};
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use futures::future::BoxFuture;
 use rand::rngs::OsRng;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 
-use super::outside::{Outside, Request, Route, Unanswered};
+use super::backends::{Backends, Request, Route, VerdictError};
 use super::{Pickup, router};
 use crate::model::Delivery;
 use crate::{Config, Gateway, smtp};
@@ -106,18 +106,18 @@ impl Fake {
     }
 }
 
-impl Outside for Arc<Fake> {
+impl Backends for Arc<Fake> {
     fn request<'a>(
         &'a self,
         cluster: &'a str,
         request: Request,
         identity: &'a Identity,
         mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Option<Outcome>, Unanswered>> {
+    ) -> BoxFuture<'a, Result<Option<Outcome>, VerdictError>> {
         Box::pin(async move {
             assert_eq!(cluster, "test");
             let state = *self.state.lock().unwrap();
-            let lost = || Unanswered::Client(client::Error::NotReached { failures: vec![] });
+            let lost = || VerdictError::Client(client::Error::NotReached { failures: vec![] });
             match state {
                 State::Unreachable => return Err(lost()),
                 State::TooLate => return Ok(None),
@@ -137,8 +137,8 @@ impl Outside for Arc<Fake> {
         _: &'a str,
         _: &'a Identity,
         _: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, Unanswered>> {
-        Box::pin(async { Err(Unanswered::Client(client::Error::NotReached { failures: vec![] })) })
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+        Box::pin(async { Err(VerdictError::Client(client::Error::NotReached { failures: vec![] })) })
     }
 
     fn prove_fraud<'a>(
@@ -146,7 +146,7 @@ impl Outside for Arc<Fake> {
         _cluster: &'a str,
         _identity: &'a Identity,
         _mail: &'a SealedMail,
-    ) -> BoxFuture<'a, Result<Proof, Unanswered>> {
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
         unreachable!("no sender deceives anybody here")
     }
 
@@ -209,7 +209,7 @@ impl World {
             identity: Identity::generate(address(SENDER)).verifying_key(),
         });
         let (commitment, shares) = threshold::deal(3, 4, &mut OsRng).unwrap();
-        let constitution = Constitution {
+        let constitution = ClusterConfig {
             members: members.collect(),
             faults: 1,
             commitment,

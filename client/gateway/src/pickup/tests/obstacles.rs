@@ -5,7 +5,7 @@ use fairpost::Verdict;
 
 use super::{CUSTOMER, MAIL, RECIPIENT, World, address};
 use crate::model::{Delivery, Mail, Progress, Stage, Task};
-use crate::pickup::outside::Route;
+use crate::pickup::backends::Route;
 use crate::smtp::ReturnPath;
 use crate::testing::send;
 

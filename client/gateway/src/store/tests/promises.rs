@@ -8,7 +8,7 @@ use futures::future::{join_all, try_join_all};
 
 use crate::model::{Delivery, Mail, Progress, Report, Stage, Task};
 use crate::store::Store;
-use crate::store::tasks::{LEASE, Taken};
+use crate::store::tasks::{LEASE, LeasedTask};
 use crate::testing::{postgres, vault};
 
 /// Two gateways with one database.
@@ -199,7 +199,7 @@ async fn mails_go_before_notices(gateways: &Gateways) {
     for number in 0..8 {
         let notify = Task::Notify { mail: format!("{number}"), stage: Stage::Sent };
         gateways.one.hurry(&notify).await.unwrap();
-        gateways.one.put_back(&Taken { task: notify, tries: 0 }, earlier, false).await.unwrap();
+        gateways.one.put_back(&LeasedTask { task: notify, tries: 0 }, earlier, false).await.unwrap();
         gateways.one.hurry(&deliver(&format!("{number}"))).await.unwrap();
     }
     let mut mails = Vec::new();

@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use crate::exit::Exit;
 use crate::files::{block_on, named};
-use crate::newest;
-use crate::show::{Form, VERSION, table};
+use crate::show::{OutputFormat, VERSION, table};
+use crate::trust_cache;
 
 /// Say whose an identity is, until when, whether a cluster believes it, and what to do if it does not.
 #[derive(Debug, Args)]
@@ -24,7 +24,7 @@ pub(crate) struct Check {
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
     cluster: Option<PathBuf>,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
     /// Your identity.
     #[arg(env = "FAIRPOST_IDENTITY", value_parser = named())]
     identity: PathBuf,
@@ -33,9 +33,9 @@ pub(crate) struct Check {
 impl Check {
     pub(crate) fn run(self, now: Timestamp) -> anyhow::Result<Exit> {
         let identity = Identity::load(&self.identity).with_context(|| self.identity.display().to_string())?;
-        let trust = self.cluster.as_deref().map(newest::load).transpose()?;
+        let trust = self.cluster.as_deref().map(trust_cache::load).transpose()?;
         let mut report = Report::new(&identity, trust.as_ref(), identity.standing(trust.as_ref(), now));
-        if let Some(trust) = trust.filter(|_| report.believed == Some(true) && !newest::is_offline()) {
+        if let Some(trust) = trust.filter(|_| report.believed == Some(true) && !trust_cache::is_offline()) {
             block_on(report.check_revocation(&identity, trust))?;
         }
         self.form.print(&report, Report::table)?;
@@ -45,7 +45,7 @@ impl Check {
 
 /// That the cluster believes an identity; else why not, and what to do.
 pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> Result<(), String> {
-    let Ok(trust) = newest::load(cluster) else { return Ok(()) };
+    let Ok(trust) = trust_cache::load(cluster) else { return Ok(()) };
     match identity.standing(Some(&trust), now).problem {
         None => Ok(()),
         Some(problem) => Err(format!(
@@ -105,7 +105,7 @@ impl Report {
     }
 
     async fn check_revocation(&mut self, identity: &Identity, trust: Trust) -> anyhow::Result<()> {
-        let options = Options { deadline: newest::PATIENCE, ..Options::default() };
+        let options = Options { deadline: trust_cache::PATIENCE, ..Options::default() };
         let Ok(revocation) = Client::new(trust, options)?.revocation(identity).await else { return Ok(()) };
         self.revoked = Some(revocation.is_some());
         if let Some(revoked) = revocation {

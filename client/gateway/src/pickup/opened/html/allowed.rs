@@ -30,7 +30,7 @@ const FUNCTIONS: &str = "attr calc circle clamp color color-mix color-stop conic
     -moz-linear-gradient -ms-linear-gradient -o-linear-gradient -webkit-gradient -webkit-linear-gradient";
 
 #[derive(PartialEq, Eq)]
-pub(super) enum Support {
+pub(super) enum ElementPolicy {
     Kept,
     /// Dropped, which the reader is told.
     Unsupported,
@@ -48,19 +48,19 @@ pub(super) fn element_name(tag: &str) -> Cow<'_, str> {
 }
 
 /// `name` is in lower case.
-pub(super) fn support(name: &str) -> Support {
+pub(super) fn support(name: &str) -> ElementPolicy {
     let is_in = |families: &str| {
         let mut rests = families.split(' ').filter_map(|family| name.strip_prefix(family));
         rests.any(|rest| rest.is_empty() || rest.starts_with('-'))
     };
     if name.starts_with("mso-") || name.starts_with("--fairpost") || is_in(IGNORED) {
-        Support::Ignored
+        ElementPolicy::Ignored
     } else if name.starts_with("--") || is_in(KEPT) || is_in(COUNTER_STYLE) {
-        Support::Kept
+        ElementPolicy::Kept
     } else if is_in(UNSUPPORTED) {
-        Support::Unsupported
+        ElementPolicy::Unsupported
     } else {
-        Support::Ignored
+        ElementPolicy::Ignored
     }
 }
 

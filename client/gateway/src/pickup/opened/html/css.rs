@@ -3,7 +3,7 @@
 
 use cssparser::{Delimiter, ParseError, Parser, ToCss as _, Token, serialize_identifier};
 
-use super::allowed::{Support, element_name, is_allowed_function, support};
+use super::allowed::{ElementPolicy, element_name, is_allowed_function, support};
 use super::backgrounds::Backgrounds;
 use crate::pickup::opened::Omission;
 use crate::pickup::opened::resources::Resources;
@@ -173,7 +173,7 @@ impl Css<'_, '_> {
                 block.css.push_str("position:absolute;");
                 self.resources.omit(Omission::Styles);
             }
-            (_, Support::Kept, Ok(value)) => {
+            (_, ElementPolicy::Kept, Ok(value)) => {
                 if matches!(name.as_str(), "background" | "background-color" | "background-image") {
                     block.has_lost_background |= value.has_lost_picture;
                     if !matches!(keyword, "" | "none" | "transparent" | "inherit" | "initial" | "unset") {
@@ -185,12 +185,12 @@ impl Css<'_, '_> {
                 serialize_identifier(&written, &mut block.css).map_err(|_| ParseError::unexpected_token())?;
                 block.css.extend([":", value.css.trim_start(), ";"]);
             }
-            (_, Support::Kept, Err(_)) if keyword.contains('(') => {
+            (_, ElementPolicy::Kept, Err(_)) if keyword.contains('(') => {
                 block.has_lost_background |= name.starts_with("background");
                 self.resources.omit(Omission::Styles);
             }
             // `progid:` filters only ever worked in Internet Explorer.
-            (_, Support::Unsupported, _) if keyword != "none" && !keyword.starts_with("progid:") => {
+            (_, ElementPolicy::Unsupported, _) if keyword != "none" && !keyword.starts_with("progid:") => {
                 self.resources.omit(Omission::Styles);
             }
             _ => {}

@@ -9,7 +9,7 @@ use super::{
     Attachment, Block, Heading, Omission, Outline, Role, calendar, data_urls, html, names, plain, tnef,
 };
 use crate::i18n::Texts;
-use crate::mime::{Decoded, Encoding, Entity, charset, flowed};
+use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
 
 /// How many bytes are shown of a plain text, of an HTML text without its pictures, and of all texts together.
 const MAX_PLAIN: usize = 256 << 10;
@@ -101,7 +101,7 @@ impl Part {
     /// Enough of its content to recognize the format.
     fn head(&self) -> io::Result<Vec<u8>> {
         let mut head = Vec::new();
-        Decoded::new(self.content.slice(0..1024), self.encoding).take(16).read_to_end(&mut head)?;
+        TransferDecoder::new(self.content.slice(0..1024), self.encoding).take(16).read_to_end(&mut head)?;
         Ok(head)
     }
 
@@ -300,7 +300,9 @@ impl Walk<'_> {
 
     fn calendar(&mut self, part: &Part, charset: Option<&str>) -> io::Result<()> {
         let (mut bytes, limit) = (Vec::new(), MAX_PLAIN.min(self.text_room));
-        Decoded::new(part.content.clone(), part.encoding).take(limit as u64).read_to_end(&mut bytes)?;
+        TransferDecoder::new(part.content.clone(), part.encoding)
+            .take(limit as u64)
+            .read_to_end(&mut bytes)?;
         self.spend(bytes.len(), bytes.len() == limit);
         for event in calendar::events(&bytes, charset, MAX_EVENTS + 1) {
             // Many clients send an invitation both as an alternative and as an attachment.

@@ -1,0 +1,185 @@
+//! `Idempotency-Key`: whoever is not sure whether a request has arrived sends it again, and it is done once.
+//!
+//! # Specification
+//!
+//! | the same key comes again | answer |
+//! |---|---|
+//! | with the same request, which was answered | that answer, for a day, with `Idempotent-Replayed: true` |
+//! | with the same request, which is under way | 409 `request_under_way` |
+//! | with another request | 422 `idempotency_key_reused` |
+//!
+//! Only what was done is kept. A request that was refused can be sent again, corrected or not.
+//!
+//! # Guarantees
+//!
+//! - If the gateway dies while a request is under way, the next one with its key does the same work to the same bytes: both are given one
+//!   [`RequestSeed`], of which all is made that is random or depends on the time. So sealing knows the mail again.
+//! - The keys are in the database: any gateway gives the answer.
+
+use axum::body::Body;
+use axum::http::header::{CONTENT_TYPE, LOCATION};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use fairpost::{Span, Timestamp};
+use rand::RngCore as _;
+use rand::rngs::OsRng;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::problem::{Code, Problem};
+use crate::Gateway;
+use crate::model::Owner;
+
+/// How long a request may be under way. After that its gateway is taken for dead.
+pub(super) const LEASE: Span = Span::from_seconds(60);
+/// The longest key.
+const LONGEST: usize = 255;
+
+/// The header with a request's key.
+pub(super) const HEADER: &str = "idempotency-key";
+
+/// What a request takes besides its own bytes. It is the same when the request is done again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RequestSeed {
+    /// In place of random numbers.
+    pub(super) seed: [u8; 16],
+    /// When the request first came.
+    pub(super) time: Timestamp,
+}
+
+/// What came of a request that was done.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ApiResponse {
+    status: u16,
+    location: Option<String>,
+    body: String,
+}
+
+impl ApiResponse {
+    /// This object, as JSON. `location`: where it is from now on.
+    pub(super) fn new(
+        status: StatusCode,
+        location: Option<String>,
+        body: &impl Serialize,
+    ) -> Result<Self, Problem> {
+        let body = serde_json::to_string(body).map_err(Problem::internal)?;
+        Ok(Self { status: status.as_u16(), location, body })
+    }
+}
+
+impl IntoResponse for ApiResponse {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::OK);
+        let mut response = (status, Body::from(self.body)).into_response();
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if let Some(location) = self.location.and_then(|location| HeaderValue::from_str(&location).ok()) {
+            response.headers_mut().insert(LOCATION, location);
+        }
+        response
+    }
+}
+
+/// What is known of a request.
+enum Known {
+    /// It is to be done now, by us.
+    Ours(RequestSeed),
+    /// It was done.
+    Done(ApiResponse),
+}
+
+/// Does `work`, or gives the answer that the same request with the same key had. `request` is a digest of all that makes the request.
+pub(super) async fn once(
+    gateway: &Gateway,
+    owner: &Owner,
+    headers: &HeaderMap,
+    request: &str,
+    work: impl AsyncFnOnce(RequestSeed) -> Result<ApiResponse, Problem>,
+) -> Result<Response, Problem> {
+    let Some(key) = headers.get(HEADER) else {
+        let mut seed = [0; 16];
+        OsRng.fill_bytes(&mut seed);
+        return Ok(work(RequestSeed { seed, time: fairpost::now() }).await?.into_response());
+    };
+    let name = name(owner, key)?;
+    let attempt = match begin(gateway, &name, request, fairpost::now()).await? {
+        Known::Ours(attempt) => attempt,
+        Known::Done(answer) => {
+            let mut response = answer.into_response();
+            response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
+            return Ok(response);
+        }
+    };
+    let worked = work(attempt).await;
+    end(gateway, &name, &worked).await?;
+    Ok(worked?.into_response())
+}
+
+/// What the request is called in the database. Keys of one owner share their idempotency keys, so that a program may change its key in between.
+fn name(owner: &Owner, key: &HeaderValue) -> Result<String, Problem> {
+    match key.to_str() {
+        Ok(key) if (1..=LONGEST).contains(&key.len()) => Ok(format!("{owner} {key}")),
+        _ => {
+            let detail = format!(
+                "Idempotency-Key has 1 to {LONGEST} characters of ASCII; a new UUID for each new request is best."
+            );
+            Err(Problem {
+                field: Some("Idempotency-Key".to_owned()),
+                ..Problem::new(Code::InvalidRequest, detail)
+            })
+        }
+    }
+}
+
+/// The seed follows from name and time, so that nothing else must be kept.
+fn attempt(name: &str, created: Timestamp) -> RequestSeed {
+    let digest =
+        Sha256::new().chain_update(name).chain_update([0]).chain_update(created.millis().to_be_bytes());
+    let mut seed = [0; 16];
+    seed.iter_mut().zip(digest.finalize()).for_each(|(to, from)| *to = from);
+    RequestSeed { seed, time: created }
+}
+
+async fn begin(gateway: &Gateway, name: &str, request: &str, now: Timestamp) -> Result<Known, Problem> {
+    let (store, lease) = (&gateway.store, now.plus(LEASE));
+    store.remove_old_requests(now).await?;
+    if store.add_request(name, request, now, lease).await? {
+        return Ok(Known::Ours(attempt(name, now)));
+    }
+    let under_way = |until: Timestamp| {
+        let wait = until.millis().saturating_sub(now.millis()).div_ceil(1000).clamp(1, 5);
+        let detail = "The first request with this Idempotency-Key has no answer yet. Ask again with the same key, as \
+                      Retry-After says.";
+        Problem::new(Code::RequestUnderWay, detail).retry_after(wait)
+    };
+    // It was refused just now, and is gone.
+    let Some(stored) = store.request(name).await? else { return Err(under_way(now)) };
+    if stored.digest != request {
+        let detail =
+            "This Idempotency-Key was used for another request. Take a new one for each new request.";
+        return Err(Problem::new(Code::IdempotencyKeyReused, detail));
+    }
+    if let Some(answer) = stored.answer {
+        return Ok(Known::Done(serde_json::from_slice(&answer).map_err(Problem::internal)?));
+    }
+    if stored.lease > now {
+        return Err(under_way(stored.lease));
+    }
+    if store.lease_request(name, stored.lease, lease).await? {
+        Ok(Known::Ours(attempt(name, stored.created)))
+    } else {
+        Err(under_way(lease))
+    }
+}
+
+async fn end(gateway: &Gateway, name: &str, worked: &Result<ApiResponse, Problem>) -> Result<(), Problem> {
+    let store = &gateway.store;
+    match worked {
+        Ok(answer) => {
+            store.answer_request(name, &serde_json::to_vec(answer).map_err(Problem::internal)?).await?
+        }
+        // Part of it may be done: the next one goes on with the same attempt.
+        Err(problem) if problem.code.status().is_server_error() => store.release_request(name).await?,
+        Err(_) => store.remove_request(name).await?,
+    }
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! The OpenAPI description, made from the code: from the functions that answer, and from the table of routes.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use serde_json::{Value, json};
+use utoipa::OpenApi;
+
+use super::problem::{self, Code, Problem};
+use super::{Route, batch, events, evidence, mails, routes, submit, usage, webhooks};
+use crate::model::{Event, Stage};
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Fairpost",
+        description = "Certified mail for those who send from their own software: the recipient can read a mail if \
+                       and only if you can prove that it was delivered.\n\nEach request has the header \
+                       `Authorization: Bearer fp_…` with a key that your provider gives you. A POST with the header \
+                       `Idempotency-Key` can be sent again without being done twice. Errors are \
+                       `application/problem+json` (RFC 9457): decide by `code`, and read `detail`. Each answer has \
+                       a header `Request-Id`, which your provider finds in its log."
+    ),
+    paths(
+        submit::hand_in,
+        mails::list,
+        mails::show,
+        mails::withdraw,
+        mails::remind,
+        batch::send,
+        usage::show,
+        evidence::certificate,
+        evidence::proof,
+        evidence::sealed,
+        evidence::posting,
+        evidence::posting_certificate,
+        evidence::opening,
+        events::list,
+        events::resend,
+        webhooks::test,
+        webhooks::roll_secret,
+        webhooks::add,
+        webhooks::list,
+        webhooks::show,
+        webhooks::enable,
+        webhooks::remove,
+        problem::explain,
+        openapi,
+    ),
+    components(schemas(Problem, Event)),
+    tags(
+        (name = "Mails", description = "Hand in, ask, withdraw."),
+        (name = "Evidence", description = "What proves a delivery."),
+        (name = "Webhooks", description = "Hear of what becomes of mails."),
+        (name = "Description", description = "What this API is."),
+    )
+)]
+struct Description;
+
+static DOCUMENT: LazyLock<String> = LazyLock::new(|| document().to_string());
+
+/// Fetch this description
+#[utoipa::path(get, path = "/v1/openapi.json", operation_id = "get_description", tag = "Description", security(()),
+    responses((status = 200, description = "This API in OpenAPI 3.1.", body = Object)))]
+pub(super) async fn openapi() -> impl IntoResponse {
+    ([(CONTENT_TYPE, "application/json")], DOCUMENT.as_str())
+}
+
+/// The whole description.
+pub(super) fn document() -> Value {
+    let mut document = serde_json::to_value(Description::openapi()).unwrap_or_default();
+    set(
+        &mut document,
+        "/components",
+        "securitySchemes",
+        json!({"key": {"type": "http", "scheme": "bearer", "description": "A key from your provider: `fp_…`."}}),
+    );
+    set(&mut document, "", "security", json!([{"key": []}]));
+    for route in routes() {
+        let path = route.path.replace('~', "~0").replace('/', "~1");
+        let responses = format!("/paths/{path}/{}/responses", route.method.as_str().to_ascii_lowercase());
+        for (status, description) in problems(&route) {
+            let schema = json!({"$ref": "#/components/schemas/Problem"});
+            let content = json!({problem::MEDIA_TYPE: {"schema": schema}});
+            set(&mut document, &responses, &status, json!({"description": description, "content": content}));
+        }
+    }
+    describe_batch(&mut document);
+    let stages = Stage::ALL.map(Stage::name);
+    set(&mut document, "/components/schemas/Mail/properties/stage", "enum", json!(stages));
+    set(&mut document, "/components/schemas/Event/properties/type", "enum", json!(Event::kinds()));
+    for owner in ["NewWebhook", "Webhook"] {
+        let items = format!("/components/schemas/{owner}/properties/events/items");
+        set(&mut document, &items, "enum", json!(Event::kinds()));
+    }
+    for owner in ["Problem", "Kind"] {
+        let codes = Code::ALL.map(Code::name);
+        set(&mut document, &format!("/components/schemas/{owner}/properties/code"), "enum", json!(codes));
+    }
+    let events: BTreeMap<String, Value> =
+        Event::kinds().into_iter().map(|kind| (kind.clone(), event(&kind))).collect();
+    set(&mut document, "", "webhooks", json!(events));
+    document
+}
+
+/// A batch has the fields of one mail, with a list in `to`.
+fn describe_batch(document: &mut Value) {
+    let mut schema = document.pointer("/components/schemas/NewMail").cloned().unwrap_or_default();
+    let to = json!({
+        "type": "array", "items": {"type": "string"}, "minItems": 1, "maxItems": batch::MAX_RECIPIENTS,
+        "description": "Who receives: addresses, each with a name or without one.",
+        "example": ["ben@example.net", "Carla <carla@example.com>"],
+    });
+    set(&mut schema, "/properties", "to", to);
+    set(document, "/components/schemas", "NewBatch", schema);
+    let content = "/paths/~1v1~1batches/post/requestBody/content/application~1json";
+    set(document, content, "schema", json!({"$ref": "#/components/schemas/NewBatch"}));
+}
+
+/// For each status of a route's problems, what its codes mean.
+fn problems(route: &Route) -> BTreeMap<String, String> {
+    let mut statuses = BTreeMap::<String, String>::new();
+    for code in route.problems() {
+        let description = statuses.entry(code.status().as_str().to_owned()).or_default();
+        let gap = if description.is_empty() { "" } else { " " };
+        description.push_str(&format!("{gap}`{}`: {}", code.name(), code.title()));
+    }
+    statuses
+}
+
+/// The call of an endpoint, as its receiver sees it.
+fn event(kind: &str) -> Value {
+    let header = |name: &str, description: &str| json!({"name": name, "in": "header", "required": true, "description": description, "schema": {"type": "string"}});
+    let schema = json!({"$ref": "#/components/schemas/Event"});
+    json!({"post": {
+        "summary": format!("A mail has come to the stage `{}`", kind.trim_start_matches("mail.")),
+        "parameters": [
+            header("webhook-id", "The event's id: a repeat has the same one."),
+            header("webhook-timestamp", "When it was sent, in seconds since 1970: refuse what is older than five minutes."),
+            header("webhook-signature", "`v1,` and the HMAC-SHA-256 of id, timestamp and body with dots between, in base64. After a secret was rolled there are two, with a space between."),
+        ],
+        "requestBody": {"required": true, "content": {"application/json": {"schema": schema}}},
+        "responses": {"2XX": {"description": "Taken. Anything else: it comes again."}, "410": {"description": "No more events, please."}},
+    }})
+}
+
+fn set(document: &mut Value, place: &str, name: &str, value: Value) {
+    if let Some(Value::Object(object)) = document.pointer_mut(place) {
+        object.insert(name.to_owned(), value);
+    }
+}

@@ -1,0 +1,93 @@
+//! A whole mail (RFC 5322) that a program hands in.
+
+use std::io::{Read as _, Seek as _, Write as _};
+
+use fairpost::Address;
+use fairpost::spool::Spool;
+use mail_builder::headers::Header as _;
+use mail_builder::headers::date::Date;
+use mail_parser::MessageParser;
+
+use super::idempotency::RequestSeed;
+use super::problem::{Code, Problem};
+use crate::model::domain;
+
+/// The longest header that is read, in bytes.
+const LONGEST_HEADER: u64 = 1 << 20;
+
+/// Who sends this mail, and the mail with a date and a Message-ID, which a mail program's server adds where they are missing.
+pub(super) fn read(mut mail: Spool, attempt: &RequestSeed) -> Result<(Address, Spool), Problem> {
+    let mut start = Vec::new();
+    (&mut mail).take(LONGEST_HEADER).read_to_end(&mut start).map_err(Problem::internal)?;
+    mail.rewind().map_err(Problem::internal)?;
+    let advice = "Send a whole mail as message/rfc822: lines such as `From: anna@example.org`, an empty line, and the content.";
+    let unreadable = || Problem::new(Code::InvalidRequest, format!("This is no mail. {advice}"));
+    let message = MessageParser::new().parse_headers(&start).ok_or_else(unreadable)?;
+    let senders: Vec<&str> = match message.from() {
+        Some(from) => from.iter().filter_map(|from| from.address.as_deref()).collect(),
+        None => Vec::new(),
+    };
+    let [sender] = senders.as_slice() else {
+        let detail = format!(
+            "The mail's header names {} senders in From, and has to name one. {advice}",
+            senders.len()
+        );
+        return Err(Problem::field("From", detail));
+    };
+    let sender =
+        fairpost::address::read(sender).map_err(|error| Problem::field("From", format!("{error}.")))?;
+    let mut missing = Vec::new();
+    if message.date().is_none() {
+        missing.extend(b"Date: ");
+        Date::from(attempt.time.seconds()).write_header(&mut missing, 0);
+    }
+    if message.message_id().is_none() {
+        let id = hex::encode(attempt.seed);
+        missing.extend(format!("Message-ID: <{id}@{}>\r\n", domain(&sender)).into_bytes());
+    }
+    if missing.is_empty() {
+        return Ok((sender, mail));
+    }
+    let mut whole = Spool::new().map_err(Problem::internal)?;
+    let copied = whole.write_all(&missing).and_then(|()| std::io::copy(&mut mail, &mut whole));
+    copied.and_then(|_| whole.rewind()).map_err(Problem::internal)?;
+    Ok((sender, whole))
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost::Timestamp;
+
+    use super::*;
+
+    fn text(mut mail: Spool) -> String {
+        let mut text = String::new();
+        mail.read_to_string(&mut text).unwrap();
+        text
+    }
+
+    fn read_text(mail: &str) -> Result<(Address, Spool), Problem> {
+        let attempt = RequestSeed { seed: [7; 16], time: Timestamp::from_seconds(1_700_000_000).unwrap() };
+        read(Spool::of(mail.as_bytes()).unwrap(), &attempt)
+    }
+
+    #[test]
+    fn missing_date_and_message_id_are_added() {
+        let (sender, mail) = read_text("From: Anna <anna@Example.org>\r\nSubject: a\r\n\r\nb\r\n").unwrap();
+        assert_eq!(sender.as_str(), "anna@example.org");
+        let start = format!(
+            "Date: Tue, 14 Nov 2023 22:13:20 +0000\r\nMessage-ID: <{}@example.org>\r\nFrom: Anna",
+            "07".repeat(16)
+        );
+        assert!(text(mail).starts_with(&start));
+        let whole = "Message-ID: <a@b>\nDate: Tue, 14 Nov 2023 22:13:20 +0100\nFrom: anna@example.org\n\nb\n";
+        assert_eq!(text(read_text(whole).unwrap().1), whole);
+    }
+
+    #[test]
+    fn a_mail_has_one_sender() {
+        for mail in ["", "hello", "Subject: a\n\nb", "From: a@example.org, b@example.org\n\nc"] {
+            assert!(read_text(mail).is_err(), "{mail}");
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Handing mails in.
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::Response;
+use fairpost::Address;
+use fairpost::spool::Spool;
+use serde::Deserialize;
+
+use super::compose::{ComposedMail, NewMail};
+use super::idempotency::{ApiResponse, HEADER, RequestSeed, once};
+use super::problem::{Code, Problem};
+use super::{Shared, body, parameters, raw_message};
+use crate::certify::{Original, Refusal, certify};
+use crate::i18n::Catalog;
+use crate::model::{Key, MailObject, Owner, is_same};
+
+/// The media type of a whole mail.
+const WHOLE_MAIL: &str = "message/rfc822";
+
+/// What is said of a mail beside the mail itself.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wishes {
+    to: Option<String>,
+    days: Option<u32>,
+    language: Option<String>,
+}
+
+/// Hand in a mail
+///
+/// The gateway seals it, sends it, and tells what becomes of it. Once this is answered, the mail can't be lost.
+///
+/// Send JSON, or a whole mail as `message/rfc822` with its recipient in `to`. A whole mail takes its options from
+/// header fields such as `Fairpost-Passphrase`. A mail that was handed in before (same sender, recipient, Message-ID
+/// and content) is not sent again: the answer is about the first one.
+#[utoipa::path(post, path = "/v1/mails", operation_id = "send_mail", tag = "Mails",
+    params(
+        ("to" = Option<String>, Query, description = "Who receives; for `message/rfc822`, whose own header does not count.", example = "ben@example.net"),
+        ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON it may stand here or in the body.", example = 7),
+        ("language" = Option<String>, Query, description = "The language in which the recipient is asked, such as `de`. With JSON it may stand here or in the body.", example = "de"),
+        ("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours, and one mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
+    ),
+    request_body(content((NewMail = "application/json"), (String = "message/rfc822", example = "From: anna@example.org\r\nTo: ben@example.net\r\nSubject: Notice\r\n\r\nJune.\r\n"))),
+    responses((status = 201, description = "It is sealed and stored. `Location` has its address.", body = MailObject)))]
+pub(super) async fn hand_in(
+    State(api): State<Shared>,
+    Extension(key): Extension<Key>,
+    uri: Uri,
+    headers: HeaderMap,
+    content: Body,
+) -> Result<Response, Problem> {
+    let max_bytes = api.settings.max_bytes;
+    let media_type = body::media_type(&headers);
+    let (is_json, limit) = match media_type.as_str() {
+        body::JSON => (true, json_limit(max_bytes)),
+        WHOLE_MAIL => (false, max_bytes),
+        _ => return Err(body::unsupported(&headers, &format!("{} or {WHOLE_MAIL}", body::JSON))),
+    };
+    let wishes: Wishes = parameters(&uri)?;
+    let received = body::receive(&headers, &uri, content, limit).await?;
+    let work = async |attempt| {
+        // Fields and files are in memory while the mail is written.
+        let room = api.composing.acquire().await.map_err(Problem::internal)?;
+        let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
+        let read = move || read(received.spool, is_json, wishes, &owner, &texts, &attempt);
+        let mut original = tokio::task::spawn_blocking(read).await.map_err(Problem::internal)??;
+        drop(room);
+        (original.key, original.max_bytes) = (idempotency_key(&key, &headers), Some(max_bytes));
+        let mail = Box::pin(certify(&api.gateway, original)).await.map_err(refused)?;
+        ApiResponse::new(StatusCode::CREATED, Some(format!("/v1/mails/{}", mail.id)), &MailObject::new(&mail))
+    };
+    once(&api.gateway, &key.owner, &headers, &received.digest, work).await
+}
+
+/// The longest JSON for a mail of this size. Base64 takes four bytes for three, and a line end now and then.
+pub(super) const fn json_limit(max_bytes: u64) -> u64 {
+    max_bytes.saturating_mul(7) / 5
+}
+
+pub(super) fn idempotency_key(key: &Key, headers: &HeaderMap) -> Option<String> {
+    Some(format!("{} {}", key.owner, headers.get(HEADER)?.to_str().ok()?))
+}
+
+fn read(
+    spool: Spool,
+    is_json: bool,
+    wishes: Wishes,
+    owner: &Owner,
+    texts: &Catalog,
+    attempt: &RequestSeed,
+) -> Result<Original, Problem> {
+    let to = wishes.to.as_deref().map(recipient).transpose()?;
+    if is_json {
+        let mut new: NewMail = body::parse(spool)?;
+        new.days = either("days", new.days, wishes.days)?;
+        new.language = either("language", new.language.take(), wishes.language)?;
+        let original = from_fields(new, owner, texts, attempt)?;
+        return if to.is_some_and(|to| !is_same(&to, &original.recipient)) {
+            Err(conflict("to"))
+        } else {
+            Ok(original)
+        };
+    }
+    let missing =
+        "Say who receives: `POST /v1/mails?to=ben@example.net`. The mail's own header may name others, too.";
+    let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
+    let (sender, mail) = raw_message::read(spool, attempt)?;
+    let language = language(texts, wishes.language)?;
+    let mut original = Original { language, ..Original::new(own_sender(owner, sender)?, recipient, mail) };
+    original.requested.days = wishes.days;
+    Ok(original)
+}
+
+pub(super) fn from_fields(
+    mut new: NewMail,
+    owner: &Owner,
+    texts: &Catalog,
+    attempt: &RequestSeed,
+) -> Result<Original, Problem> {
+    let (requested, language) = (new.requested()?, language(texts, new.language.take())?);
+    let ComposedMail { sender, recipient, mail } = new.compose(attempt)?;
+    Ok(Original { language, requested, ..Original::new(own_sender(owner, sender)?, recipient, mail) })
+}
+
+fn language(texts: &Catalog, code: Option<String>) -> Result<Option<String>, Problem> {
+    let Some(code) = code else { return Ok(None) };
+    let known = || texts.iter().map(|texts| texts.code()).collect::<Vec<_>>().join(", ");
+    let found = texts
+        .find(&code)
+        .ok_or_else(|| Problem::field("language", format!("{code:?} is none of {}.", known())))?;
+    Ok(Some(found.code().to_owned()))
+}
+
+fn recipient(typed: &str) -> Result<Address, Problem> {
+    fairpost::address::read(typed).map_err(|error| Problem::field("to", format!("{error}.")))
+}
+
+/// A value that can stand in the body or in the query.
+fn either<T: PartialEq>(field: &str, in_body: Option<T>, in_query: Option<T>) -> Result<Option<T>, Problem> {
+    match (in_body, in_query) {
+        (Some(in_body), Some(in_query)) if in_body != in_query => Err(conflict(field)),
+        (in_body, in_query) => Ok(in_body.or(in_query)),
+    }
+}
+
+fn conflict(field: &str) -> Problem {
+    Problem::field(field, "The query and the body give different values: give it once.")
+}
+
+fn own_sender(owner: &Owner, sender: Address) -> Result<Address, Problem> {
+    let detail =
+        format!("This key is for mails from {owner}, and this one is from {sender}. Take that sender's key.");
+    owner.own(sender).ok_or_else(|| Problem {
+        field: Some("from".to_owned()),
+        ..Problem::new(Code::SenderNotAllowed, detail)
+    })
+}
+
+/// Why a mail was not certified, in the words that Postfix gets.
+pub(super) fn refused(refusal: Refusal) -> Problem {
+    if let Refusal::Option { name, problem } = &refusal {
+        return Problem::field(name.field, format!("{}: {problem}.", name.field));
+    }
+    if let Refusal::Later(error) = &refusal {
+        tracing::error!("a mail can't be certified now: {error:#}");
+    }
+    if refusal.is_temporary() {
+        return Problem::new(Code::Unavailable, format!("{refusal}.")).retry_after(30);
+    }
+    // RFC 3463 §3.4: the message is too big.
+    let is_too_large = refusal.status().enhanced == "5.3.4";
+    Problem::new(if is_too_large { Code::TooLarge } else { Code::MailRefused }, format!("{refusal}."))
+}

@@ -1,0 +1,171 @@
+//! The description says all that there is, and answers are as it says.
+
+use std::collections::BTreeSet;
+
+use axum::http::Method;
+use serde_json::Value;
+
+use super::{ApiResponse, Site};
+use crate::api::problem::{self, Code};
+use crate::api::{openapi, routes};
+
+const METHODS: [&str; 3] = ["get", "post", "delete"];
+
+/// All of a description's operations, each with its method and path.
+fn operations(document: &Value) -> Vec<(String, String, &Value)> {
+    let paths = document["paths"].as_object().unwrap().iter();
+    let operations = paths.flat_map(|(path, item)| {
+        item.as_object()
+            .unwrap()
+            .iter()
+            .map(move |(method, operation)| (method.clone(), path.clone(), operation))
+    });
+    operations.collect()
+}
+
+/// That a status, and a body with these fields, are described for this route.
+pub(super) fn expect_described(document: &Value, method: &Method, path: &str, answer: &ApiResponse) {
+    let is_at = |template: &str| {
+        let words: Vec<&str> = path.split('?').next().unwrap().split('/').collect();
+        let template: Vec<&str> = template.split('/').collect();
+        words.len() == template.len()
+            && words.iter().zip(&template).all(|(word, known)| known.starts_with('{') || word == known)
+    };
+    let method = method.as_str().to_ascii_lowercase();
+    let operations = operations(document);
+    let Some((_, template, operation)) =
+        operations.iter().find(|(known, path, _)| *known == method && is_at(path))
+    else {
+        assert!([404, 405].contains(&answer.status), "{method} {path} is not described: {answer:?}");
+        return;
+    };
+    let response = &operation["responses"][answer.status.to_string()];
+    assert!(
+        response.is_object(),
+        "{method} {template} does not say that it answers {}: {answer:?}",
+        answer.status
+    );
+    let Some(media_type) = answer.header("content-type") else { return };
+    let content = &response["content"][media_type];
+    assert!(content.is_object(), "{method} {template} does not say that it answers {media_type}");
+    if media_type == problem::MEDIA_TYPE {
+        let code = format!("`{}`", answer.text("code"));
+        assert!(
+            response["description"].as_str().unwrap().contains(&code),
+            "{method} {template} does not name {code}"
+        );
+    }
+    if media_type.ends_with("json") {
+        expect_fits(document, &content["schema"], &answer.json(), template);
+    }
+}
+
+/// That a value has the fields and types that a schema names, and no others.
+pub(super) fn expect_fits(document: &Value, schema: &Value, value: &Value, place: &str) {
+    if let Some(name) = schema["$ref"].as_str() {
+        let schema =
+            document.pointer(name.trim_start_matches('#')).unwrap_or_else(|| panic!("{name} is missing"));
+        return expect_fits(document, schema, value, place);
+    }
+    let kind = match value {
+        Value::Null => "null",
+        Value::Bool(_) => "boolean",
+        Value::Number(_) => "integer",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+    };
+    let kinds = match &schema["type"] {
+        Value::Array(kinds) => kinds.clone(),
+        kind => vec![kind.clone()],
+    };
+    assert!(kinds.iter().any(|known| known == kind), "{place} is {value}, and described as {schema}");
+    if let (Some(values), false) = (schema["enum"].as_array(), value.is_null()) {
+        assert!(values.contains(value), "{place}: {value} is none of {values:?}");
+    }
+    if let Some(items) = value.as_array() {
+        items.iter().for_each(|item| expect_fits(document, &schema["items"], item, place));
+    }
+    let (Some(fields), Some(known)) = (value.as_object(), schema["properties"].as_object()) else { return };
+    for name in schema["required"].as_array().into_iter().flatten() {
+        assert!(fields.contains_key(name.as_str().unwrap()), "{place}.{name} is missing in {value}");
+    }
+    for (name, value) in fields {
+        assert!(known.contains_key(name), "{place}.{name} is not described");
+        expect_fits(document, &known[name], value, &format!("{place}.{name}"));
+    }
+}
+
+#[test]
+fn all_routes_are_described() {
+    let document = openapi::document();
+    let described: BTreeSet<_> =
+        operations(&document).into_iter().map(|(method, path, _)| (method, path)).collect();
+    let routes =
+        routes().into_iter().map(|route| (route.method.as_str().to_ascii_lowercase(), route.path.to_owned()));
+    assert_eq!(routes.collect::<BTreeSet<_>>(), described);
+    assert!(described.iter().all(|(method, _)| METHODS.contains(&method.as_str())));
+}
+
+#[test]
+fn all_that_is_described_is_explained() {
+    let document = openapi::document();
+    // Generated clients name their functions so.
+    let mut names = BTreeSet::new();
+    for (method, path, operation) in operations(&document) {
+        assert!(names.insert(operation["operationId"].as_str().unwrap()), "{method} {path}");
+        assert!(operation["summary"].is_string(), "{method} {path}");
+        for parameter in operation["parameters"].as_array().into_iter().flatten() {
+            assert!(
+                parameter["description"].is_string() && parameter["example"] != Value::Null,
+                "{path}: {parameter}"
+            );
+        }
+    }
+    for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
+        for (field, schema) in schema["properties"].as_object().into_iter().flatten() {
+            // What refers to another schema has that one's examples.
+            let is_explained = schema["example"] != Value::Null || schema.to_string().contains("$ref");
+            assert!(schema["description"].is_string() && is_explained, "{name}.{field}: {schema}");
+        }
+    }
+    let stages = document["components"]["schemas"]["Mail"]["properties"]["stage"]["enum"].as_array().unwrap();
+    assert_eq!((stages.len(), document["webhooks"].as_object().unwrap().len()), (7, 6));
+}
+
+#[test]
+fn each_code_can_come_somewhere() {
+    let all = openapi::document()["paths"].to_string();
+    for code in Code::ALL {
+        // That a path takes other methods is said of no method that it takes.
+        assert!(
+            code == Code::MethodNotAllowed || all.contains(&format!("`{}`", code.name())),
+            "{}",
+            code.name()
+        );
+    }
+}
+
+#[tokio::test]
+async fn description_and_codes_need_no_key() {
+    let site = Site::new().await;
+    let open = [("authorization", "")];
+    let description = site.ask(Method::GET, "/v1/openapi.json", &open, "").await;
+    assert_eq!((description.status, description.text("openapi").as_str()), (200, "3.1.0"));
+    for code in Code::ALL {
+        let path = format!("/v1/problems/{}", code.name());
+        let answer = site.ask(Method::GET, &path, &open, "").await;
+        assert_eq!((answer.status, answer.text("code").as_str()), (200, code.name()));
+    }
+    assert_eq!(site.ask(Method::GET, "/v1/problems/none", &open, "").await.problem().0, 404);
+}
+
+#[tokio::test]
+async fn unknown_paths_and_methods_are_problems() {
+    let site = Site::new().await;
+    assert_eq!(site.get("/v2/mails").await.problem(), (404, "not_found".to_owned()));
+    assert_eq!(
+        site.ask(Method::PUT, "/v1/mails", &[], "").await.problem(),
+        (405, "method_not_allowed".to_owned())
+    );
+}

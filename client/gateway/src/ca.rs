@@ -1,0 +1,79 @@
+//! The authorities that this provider runs: whose word it is that an address belongs to a key.
+
+use std::path::Path;
+
+use anyhow::{Context as _, bail};
+use fairpost::{Address, Identity, Span, Timestamp, Trust, ca};
+
+use crate::Config;
+
+/// For more days no certificate is valid: whoever asks for so many learns when the authority's own ends.
+const TOO_MANY_DAYS: u32 = 400 * 365;
+
+/// Whom an authority certifies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CaRole {
+    /// The provider's customers.
+    Customers,
+    /// Anybody who picks up a mail here.
+    Recipients,
+}
+
+impl CaRole {
+    /// One word for it, in metrics and messages.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Customers => "customers",
+            Self::Recipients => "recipients",
+        }
+    }
+
+    /// The key of its folder in the configuration.
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::Customers => "authority",
+            Self::Recipients => "pickup.authority",
+        }
+    }
+}
+
+/// The authorities that the configuration names, with their folders.
+pub fn all(config: &Config) -> impl Iterator<Item = (CaRole, &Path)> {
+    let recipients = config.pickup.as_ref().map(|pickup| (CaRole::Recipients, pickup.authority.as_path()));
+    std::iter::once((CaRole::Customers, config.authority.as_path())).chain(recipients)
+}
+
+/// When the authority's certificate ends.
+///
+/// # Errors
+///
+/// When its files can't be read, or do not go together.
+pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Timestamp> {
+    let somebody = somebody(config.customers.first().context("customers is empty")?)?;
+    match ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), TOO_MANY_DAYS, now) {
+        Err(ca::Error::Days { not_after, .. }) => Ok(not_after),
+        Err(error) => Err(error.into()),
+        Ok(_) => Ok(now.plus(Span::from_seconds(u64::from(TOO_MANY_DAYS) * 86_400))),
+    }
+}
+
+/// Whether the cluster believes whom this authority certifies at this domain: tried with a key that is thrown away.
+///
+/// # Errors
+///
+/// When the authority can't certify anybody now, or the cluster would not believe it.
+pub fn is_believed(domain: &str, folder: &Path, cluster: &Trust, now: Timestamp) -> anyhow::Result<()> {
+    let mut somebody = somebody(domain)?;
+    let certificate = ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), 1, now)?;
+    somebody.install(&certificate, now)?;
+    match somebody.standing(Some(cluster), now).problem {
+        None => Ok(()),
+        Some(problem) => bail!("{}", problem.found),
+    }
+}
+
+/// Somebody at this domain who is nobody.
+fn somebody(domain: &str) -> anyhow::Result<Identity> {
+    let address = format!("nobody@{domain}");
+    Ok(Identity::generate(Address::parse(&address).with_context(|| format!("customers: {domain}"))?))
+}

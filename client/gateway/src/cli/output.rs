@@ -1,0 +1,43 @@
+//! How things are shown: as text for people, or as JSON for programs (stable, with a version).
+
+use std::io::{self, ErrorKind, Write as _};
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+/// How to show something.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct OutputFormat {
+    /// How to show it. The JSON form is stable, and has a version.
+    #[arg(short = 'o', long = "output", value_enum, default_value_t)]
+    format: Format,
+}
+
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum Format {
+    #[default]
+    Table,
+    Json,
+}
+
+impl OutputFormat {
+    /// Prints `value`, as JSON or as `text` has it.
+    pub(super) fn print<T: Serialize>(
+        self,
+        value: &T,
+        text: impl FnOnce(&T) -> String,
+    ) -> anyhow::Result<()> {
+        print(&match self.format {
+            Format::Table => text(value),
+            Format::Json => serde_json::to_string_pretty(value)? + "\n",
+        })
+    }
+}
+
+/// Writes to standard output. Whoever closed it, as `head` does, has seen enough.
+pub(super) fn print(text: &str) -> anyhow::Result<()> {
+    match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        result => Ok(result?),
+    }
+}

@@ -1,0 +1,108 @@
+//! The demo without a browser: Anna writes, Ben reads, and Anna's certificate is judged, told in a few lines.
+
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use mail_parser::{MessageParser, MimeHeaders as _};
+use reqwest::header::{COOKIE, SET_COOKIE};
+use reqwest::{Client, Response, StatusCode, redirect};
+
+use super::pages::{self, PageState};
+use super::{ANNA, BEN, PASSPHRASE, servers};
+
+const SUBJECT: &str = "Notice of termination";
+/// What only Ben may read, once he has accepted.
+const SECRET: &str = "The lease ends in June.";
+
+/// What is told of the judgment: it is longer.
+const TOLD: [&str; 6] = ["Verdict", "Posted", "Recorded", "From", "To", "Seal "];
+
+/// Plays it, with the cluster's files in `folder`. An error says what did not go as it should.
+pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) -> anyhow::Result<()> {
+    let mail = pages::write(BEN, SUBJECT, &format!("Dear Ben,\n\n{SECRET}\n\nAnna\n"), PASSPHRASE)?;
+    desk.door.hand_in(ANNA, BEN, &mail).await?;
+    tell("Anna presses \"send\" in her mail program. The gateway seals the mail, and it goes on to Ben.");
+
+    let link = desk.mailboxes.find(BEN, |mail| word(mail, |word| word.contains("/m/"))).await;
+    tell(&format!(
+        "Ben finds a mail in his mailbox, which says nothing but who writes, and a link:\n  {link}"
+    ));
+    let browser = Client::builder().redirect(redirect::Policy::none()).build()?;
+    let page = browser.get(&link).send().await?.error_for_status()?.text().await?;
+    ensure!(
+        page.contains(ANNA) && !page.contains(SECRET),
+        "expected who writes, and nothing of the mail, but found:\n{page}"
+    );
+
+    // Elsewhere a link scanner opens and presses everything; the code is in Ben's mailbox alone.
+    went(browser.post(format!("{link}/code")).send().await?)?;
+    let code = desk.mailboxes.find(BEN, |mail| word(mail, is_code)).await;
+    tell(&format!(
+        "He has a code sent to his mailbox, types {code} and the passphrase that Anna told him, and accepts."
+    ));
+    let accepted = went(
+        browser
+            .post(format!("{link}/accept"))
+            .form(&[("code", code.as_str()), ("factor", PASSPHRASE)])
+            .send()
+            .await?,
+    )?;
+    let cookie = accepted.headers().get(SET_COOKIE).context("expected that Ben may read, but he may not")?;
+    let cookie = cookie.to_str()?.split(';').next().unwrap_or_default().to_owned();
+    let text =
+        browser.get(format!("{link}/mail/whole")).header(COOKIE, cookie).send().await?.error_for_status()?;
+    ensure!(text.text().await?.contains(SECRET), "expected Anna's mail, but found another");
+    tell("The cluster has his signed receipt, and he reads Anna's mail.");
+
+    let certificate = desk.mailboxes.find(ANNA, certificate).await;
+    std::fs::write(folder.join("certificate.pdf"), certificate)?;
+    tell("Anna finds the certificate in her inbox. A court needs no server to judge it:");
+    let mut judge = servers::command("fairpost")?;
+    judge
+        .args([
+            "verify",
+            "--cluster",
+            "cluster/cluster.trust",
+            "--seal-ca",
+            "gateway/seal-ca.crt",
+            "certificate.pdf",
+        ])
+        .current_dir(folder);
+    let judged = servers::run(&mut judge).await?;
+    tell("  $ fairpost verify --cluster cluster.trust --seal-ca seal-ca.crt certificate.pdf");
+    let told = judged.lines().filter(|line| TOLD.iter().any(|name| line.starts_with(name)));
+    told.for_each(|line| tell(&format!("  {line}")));
+    let pickup = link.split("/m/").next().unwrap_or_default();
+    browser.get(format!("{pickup}/verify")).send().await?.error_for_status()?;
+    tell(&format!("So can anybody in a browser, on the page that the certificate names:\n  {pickup}/verify"));
+    Ok(())
+}
+
+/// An answer that leads on to the next page.
+fn went(answer: Response) -> anyhow::Result<Response> {
+    ensure!(
+        answer.status() == StatusCode::SEE_OTHER,
+        "expected the next page, but found {}",
+        answer.status()
+    );
+    Ok(answer)
+}
+
+/// The first word of a mail's text that is looked for.
+fn word(mail: &[u8], is_it: impl Fn(&str) -> bool) -> Option<String> {
+    let mail = MessageParser::default().parse(mail)?;
+    let text = mail.body_text(0)?;
+    let found =
+        text.split_whitespace().map(|word| word.trim_matches(['<', '>', '.', ','])).find(|word| is_it(word));
+    found.map(str::to_owned)
+}
+
+fn is_code(word: &str) -> bool {
+    word.len() == 6 && word.chars().all(|char| char.is_ascii_digit())
+}
+
+fn certificate(mail: &[u8]) -> Option<Vec<u8>> {
+    let mail = MessageParser::default().parse(mail)?;
+    let found = mail.attachments().find(|part| part.attachment_name() == Some("certificate.pdf"))?;
+    Some(found.contents().to_vec())
+}

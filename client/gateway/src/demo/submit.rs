@@ -1,0 +1,63 @@
+//! The way in for what Anna writes: Postfix's certified port, or, where there is no Postfix, the gateway's own.
+
+use std::net::SocketAddr;
+
+use anyhow::ensure;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+
+/// Who takes Anna's mails.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Submitter {
+    /// Postfix, over SMTP.
+    Postfix(SocketAddr),
+    /// The gateway, over LMTP.
+    Gateway(SocketAddr),
+}
+
+impl Submitter {
+    /// Hands a mail in, as a mail program does.
+    pub(super) async fn hand_in(self, from: &str, to: &str, mail: &str) -> anyhow::Result<()> {
+        let (address, hello) = match self {
+            Self::Postfix(address) => (address, "EHLO"),
+            Self::Gateway(address) => (address, "LHLO"),
+        };
+        let mut stream = BufReader::new(TcpStream::connect(address).await?);
+        answer(&mut stream).await?;
+        for line in [
+            &format!("{hello} localhost"),
+            &format!("MAIL FROM:<{from}>"),
+            &format!("RCPT TO:<{to}>"),
+            "DATA",
+        ] {
+            stream.write_all(format!("{line}\r\n").as_bytes()).await?;
+            answer(&mut stream).await?;
+        }
+        for line in mail.lines() {
+            // A line that begins with a dot gets another one (RFC 5321 §4.5.2).
+            let dot = if line.starts_with('.') { "." } else { "" };
+            stream.write_all(format!("{dot}{line}\r\n").as_bytes()).await?;
+        }
+        stream.write_all(b".\r\n").await?;
+        answer(&mut stream).await?;
+        stream.write_all(b"QUIT\r\n").await?;
+        Ok(())
+    }
+}
+
+/// The answer to a command: an error if it is a refusal.
+async fn answer(stream: &mut BufReader<TcpStream>) -> anyhow::Result<()> {
+    let mut text = String::new();
+    loop {
+        let mut line = String::new();
+        ensure!(stream.read_line(&mut line).await? > 0, "the mail server hung up");
+        text.push_str(line.trim_end());
+        // A dash after the code says that more lines follow.
+        if line.as_bytes().get(3) != Some(&b'-') {
+            break;
+        }
+        text.push(' ');
+    }
+    ensure!(text.starts_with(['2', '3']), "the mail was refused: {text}");
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! Files in a folder.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Seek as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use fairpost::secret_file::Destination;
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open};
+
+use super::Content;
+
+#[derive(Clone, Debug)]
+pub(super) struct LocalDirectory(pub(super) PathBuf);
+
+impl LocalDirectory {
+    pub(super) fn open(path: PathBuf) -> anyhow::Result<Self> {
+        let folder = Self(path);
+        let is_writable = folder.make(&folder.0).and_then(|()| tempfile::tempfile_in(&folder.0));
+        is_writable.with_context(|| format!("files: {} can't be written", folder.0.display()))?;
+        Ok(folder)
+    }
+
+    pub(super) fn put(&self, name: &str, mut content: Content) -> anyhow::Result<()> {
+        let path = self.0.join(name);
+        let parent = path.parent().unwrap_or(&self.0);
+        self.make(parent)?;
+        content.rewind()?;
+        if !add(&path, parent, &mut content)? {
+            content.rewind()?;
+            Destination::find(&path)?.write(|file| io::copy(&mut content, file).map(|_| ()))?;
+        }
+        // The file is synced by now, but its name is the folder's.
+        File::open(parent)?.sync_all()?;
+        Ok(())
+    }
+
+    pub(super) fn get(&self, name: &str) -> anyhow::Result<Option<Content>> {
+        match File::open(self.0.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            file => Ok(Some(Content::stored(file?)?)),
+        }
+    }
+
+    pub(super) fn remove(&self, name: &str) -> anyhow::Result<()> {
+        match fs::remove_file(self.0.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes a folder at or below this one, for its owner alone, with its name synced.
+    fn make(&self, folder: &Path) -> io::Result<()> {
+        if folder.is_dir() {
+            return Ok(());
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        let own = folder.ancestors().skip(1).take_while(|above| above.starts_with(&self.0));
+        own.chain(self.0.parent()).try_for_each(|above| {
+            let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
+            File::open(above)?.sync_all()
+        })
+    }
+}
+
+/// Writes a file that is not there yet, which most are not: it has no name before it is whole. Gives `false` if there is one, or the file
+/// system has no files without names.
+fn add(path: &Path, parent: &Path, content: &mut Content) -> io::Result<bool> {
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+    let Ok(file) = open(parent, flags, Mode::RUSR | Mode::WUSR) else { return Ok(false) };
+    let mut file = File::from(file);
+    io::copy(content, &mut file)?;
+    file.sync_all()?;
+    let own = format!("/proc/self/fd/{}", file.as_raw_fd());
+    Ok(linkat(CWD, &own, CWD, path, AtFlags::SYMLINK_FOLLOW).is_ok())
+}

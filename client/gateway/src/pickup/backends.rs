@@ -1,0 +1,135 @@
+//! What the pages ask of others: verdicts of clusters, and Postfix to take mails. Tests put their own in its place.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use fairpost::client::{self, Outcome};
+use fairpost::spool::Spool;
+use fairpost::{Address, Identity, Proof, SealedMail};
+use futures::future::BoxFuture;
+
+use crate::smtp::{self, ReturnPath};
+use crate::{Gateway, metrics};
+
+/// What a recipient wants of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    /// Sign the receipt, and hand it in.
+    Accept,
+    /// Sign the refusal, and hand it in.
+    Decline,
+    /// Sign nothing about the mail: is there a verdict?
+    Ask,
+}
+
+/// Through which of Postfix's ports a mail goes, and with which return path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    Signed(ReturnPath),
+    /// For what outsiders wrote.
+    Unsigned(ReturnPath),
+}
+
+/// Why there is no verdict.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum VerdictError {
+    #[error(transparent)]
+    Client(#[from] client::Error),
+    #[error(transparent)]
+    Configuration(anyhow::Error),
+}
+
+/// Clusters and Postfix, as the pages need them.
+pub(super) trait Backends: Send + Sync {
+    /// The verdict on this mail after the request; none if it is undecided.
+    fn request<'a>(
+        &'a self,
+        cluster: &'a str,
+        request: Request,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Option<Outcome>, VerdictError>>;
+
+    /// The proof of this mail's verdict.
+    fn prove<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>>;
+
+    /// The proof that the sender of this mail locked something else than it signed.
+    fn prove_fraud<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>>;
+
+    /// Hands a mail to Postfix.
+    fn send<'a>(
+        &'a self,
+        route: Route,
+        to: &'a Address,
+        mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>>;
+}
+
+impl Backends for Arc<Gateway> {
+    fn request<'a>(
+        &'a self,
+        cluster: &'a str,
+        request: Request,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Option<Outcome>, VerdictError>> {
+        Box::pin(async move {
+            let client = &self.clusters.get(cluster).map_err(VerdictError::Configuration)?.client;
+            let began = Instant::now();
+            let outcome = match request {
+                Request::Accept => Some(client.redeem(identity, mail).await?),
+                Request::Decline => Some(client.refuse(identity, mail).await?),
+                Request::Ask => client.status(identity, mail).await?,
+            };
+            metrics::cluster_answered(began.elapsed());
+            Ok(outcome)
+        })
+    }
+
+    fn prove<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+        Box::pin(async move {
+            let client = &self.clusters.get(cluster).map_err(VerdictError::Configuration)?.client;
+            Ok(Box::pin(client.proof(identity, mail, client::Disclosure::Content)).await?.0)
+        })
+    }
+
+    fn prove_fraud<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, VerdictError>> {
+        Box::pin(async move {
+            let client = &self.clusters.get(cluster).map_err(VerdictError::Configuration)?.client;
+            Ok(Box::pin(client.fraud_proof(identity, mail)).await?.0)
+        })
+    }
+
+    fn send<'a>(
+        &'a self,
+        route: Route,
+        to: &'a Address,
+        mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>> {
+        let (relay, return_path) = match route {
+            Route::Signed(path) => (&self.relay, path),
+            Route::Unsigned(path) => (&self.inbound_relay, path),
+        };
+        Box::pin(async move { relay.send(Some(&return_path.address(&self.config)), to, mail).await })
+    }
+}

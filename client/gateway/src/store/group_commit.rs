@@ -1,0 +1,175 @@
+//! Changes to SQLite that come at the same time are committed together: the disk is waited for once for all of them.
+//!
+//! # Guarantees
+//!
+//! - A change is made whole or not at all, and one that fails undoes no other (test `a_change_that_fails_undoes_no_other`).
+//! - Whoever waits for a change hears of it once it is synced, and not before.
+//! - A change is made even if nobody waits for it any more.
+
+use std::borrow::Cow;
+
+use futures::future::BoxFuture;
+use sqlx::{Acquire as _, AnyConnection, AnyPool};
+use tokio::sync::{mpsc, oneshot};
+
+/// So many changes are committed together at most: the first one waits for all of them.
+const MOST: usize = 64;
+
+/// The way to the one task that writes. A clone is cheap; the task ends with the last of them.
+#[derive(Clone)]
+pub(super) struct GroupCommit {
+    waiting: mpsc::UnboundedSender<Box<dyn Change>>,
+}
+
+impl GroupCommit {
+    /// Begins to write with this pool's connection.
+    pub(super) fn new(pool: AnyPool) -> Self {
+        let (waiting, changes) = mpsc::unbounded_channel();
+        tokio::spawn(work(pool, changes));
+        Self { waiting }
+    }
+
+    /// Makes a change, and returns what it gives once it is synced.
+    pub(super) async fn make<T: Send + 'static>(
+        &self,
+        change: impl for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, sqlx::Result<T>> + Send + 'static,
+    ) -> sqlx::Result<T> {
+        let (answer, answered) = oneshot::channel();
+        let asked = Asked { change: Some(change), made: None, answer };
+        self.waiting.send(Box::new(asked)).map_err(|_| sqlx::Error::WorkerCrashed)?;
+        answered.await.map_err(|_| sqlx::Error::WorkerCrashed)?
+    }
+}
+
+/// Makes changes until nobody is left who could ask for one.
+async fn work(pool: AnyPool, mut waiting: mpsc::UnboundedReceiver<Box<dyn Change>>) {
+    let mut changes = Vec::new();
+    while waiting.recv_many(&mut changes, MOST).await > 0 {
+        let committed = commit(&pool, &mut changes).await;
+        for change in changes.drain(..) {
+            change.answer(committed.as_ref().err());
+        }
+    }
+}
+
+async fn commit(pool: &AnyPool, changes: &mut [Box<dyn Change>]) -> sqlx::Result<()> {
+    let mut transaction = pool.begin_with(Cow::Borrowed(IMMEDIATELY)).await?;
+    for change in changes {
+        // A transaction within another is a savepoint.
+        let mut own = transaction.begin().await?;
+        if change.make(&mut own).await { own.commit().await? } else { own.rollback().await? }
+    }
+    transaction.commit().await
+}
+
+/// Begins a transaction that may write from its first statement on: else two that have read would each wait for the other to write.
+pub(super) const IMMEDIATELY: &str = "BEGIN IMMEDIATE";
+
+/// A change, and somebody who waits for it.
+trait Change: Send {
+    /// Makes the change. Gives `false` if it failed, and is to be undone.
+    fn make<'c>(&'c mut self, connection: &'c mut AnyConnection) -> BoxFuture<'c, bool>;
+
+    /// Says what came of it. `error`: why nothing was committed.
+    fn answer(self: Box<Self>, error: Option<&sqlx::Error>);
+}
+
+struct Asked<F, T> {
+    change: Option<F>,
+    made: Option<sqlx::Result<T>>,
+    answer: oneshot::Sender<sqlx::Result<T>>,
+}
+
+impl<F, T> Change for Asked<F, T>
+where
+    F: for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, sqlx::Result<T>> + Send,
+    T: Send,
+{
+    fn make<'c>(&'c mut self, connection: &'c mut AnyConnection) -> BoxFuture<'c, bool> {
+        Box::pin(async move {
+            if let Some(change) = self.change.take() {
+                self.made = Some(change(connection).await);
+            }
+            matches!(self.made, Some(Ok(_)))
+        })
+    }
+
+    fn answer(self: Box<Self>, error: Option<&sqlx::Error>) {
+        let Self { made, answer, .. } = *self;
+        let told = match (made, error) {
+            (Some(Err(own)), _) => Err(own),
+            // An error can't be copied, and several may wait for it.
+            (_, Some(error)) => Err(sqlx::Error::Protocol(format!("the change was not committed: {error}"))),
+            (made, None) => made.unwrap_or(Err(sqlx::Error::WorkerCrashed)),
+        };
+        // Whoever has gone away does not want to know.
+        let _ = answer.send(told);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Row as _;
+
+    use super::*;
+    use crate::model::Task;
+    use crate::store::{Database, tasks, time};
+
+    async fn store() -> (Database, tempfile::TempDir) {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().display();
+        let store = Database::open(&format!("sqlite://{path}/gateway.db?mode=rwc")).await;
+        (store.unwrap(), folder)
+    }
+
+    async fn add(store: &Database, mail: &str) -> sqlx::Result<()> {
+        let task = [Task::Follow { mail: mail.to_owned() }];
+        store
+            .change(|connection| Box::pin(async move { tasks::insert(connection, &task, time(0)).await }))
+            .await
+    }
+
+    /// How many tasks are committed.
+    async fn count(pool: &AnyPool) -> sqlx::Result<i64> {
+        sqlx::query("SELECT COUNT(*) AS number FROM tasks").fetch_one(pool).await?.try_get("number")
+    }
+
+    #[tokio::test]
+    async fn changes_that_wait_share_a_commit() {
+        let (store, _folder) = store().await;
+        let (begun, has_begun) = oneshot::channel();
+        let (go, may_go) = oneshot::channel::<()>();
+        let slow = store.change(|_| {
+            Box::pin(async move {
+                begun.send(()).unwrap();
+                may_go.await.map_err(|_| sqlx::Error::WorkerCrashed)
+            })
+        });
+        let pool = store.pool();
+        let others = async {
+            has_begun.await.unwrap();
+            let last = store.change(|_| Box::pin(async move { count(&pool).await }));
+            let release = async { go.send(()).unwrap() };
+            tokio::join!(add(&store, "1"), add(&store, "2"), last, release)
+        };
+        let (slow, (one, two, committed, ())) = tokio::join!(slow, others);
+        slow.and(one).and(two).unwrap();
+        assert_eq!(committed.unwrap(), 0, "each of them had a commit of its own");
+        assert_eq!(count(&store.pool()).await.unwrap(), 2);
+    }
+
+    #[tokio::test]
+    async fn a_change_that_fails_undoes_no_other() {
+        let (store, _folder) = store().await;
+        let broken = store.change(|connection| {
+            Box::pin(async move {
+                tasks::insert(connection, &[Task::Follow { mail: "half".to_owned() }], time(0)).await?;
+                sqlx::query("DELETE FROM nowhere").execute(connection).await.map(|_| ())
+            })
+        });
+        let (one, broken, two) = tokio::join!(add(&store, "1"), broken, add(&store, "2"));
+        one.and(two).unwrap();
+        assert!(broken.unwrap_err().to_string().contains("nowhere"));
+        assert_eq!(count(&store.pool()).await.unwrap(), 2);
+    }
+}

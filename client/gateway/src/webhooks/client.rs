@@ -1,0 +1,123 @@
+//! Where webhooks may go. Customers name the addresses.
+//!
+//! # Guarantees
+//!
+//! - HTTPS only, and only to what the internet reaches ([`ssrf`](crate::ssrf)). Redirects are not followed.
+//! - Other places are called only if the configuration names them (`api.internal_webhooks`), with scheme, host and port.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Url};
+
+use crate::ssrf::{NOT_PUBLIC, PublicAddresses, is_public};
+
+/// How long an endpoint may take to answer.
+pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+/// How long it may take to take the connection.
+const CONNECTING: Duration = Duration::from_secs(10);
+/// The longest address of an endpoint.
+const LONGEST: usize = 2000;
+
+/// Calls endpoints, and nothing else.
+#[derive(Clone)]
+pub(super) struct WebhookClient {
+    /// Scheme, host and port of the places in the provider's own network that may be called.
+    internal: Vec<Url>,
+    to_public: Client,
+    to_internal: Client,
+}
+
+impl WebhookClient {
+    /// `internal`: what the configuration allows besides the internet, as `http://crm.internal:8080`.
+    pub(super) fn new(internal: &[String]) -> anyhow::Result<Self> {
+        let read = |text: &String| {
+            let url = Url::parse(text)
+                .ok()
+                .filter(|url| url.has_host() && url.path() == "/" && url.query().is_none());
+            url.with_context(|| {
+                format!("api.internal_webhooks: {text:?} has to be scheme, host and port alone, as in \"http://crm.internal:8080\"")
+            })
+        };
+        let client = || -> ClientBuilder {
+            let name = concat!("fairpost-gateway/", env!("CARGO_PKG_VERSION"));
+            let builder = Client::builder().user_agent(name).timeout(PATIENCE).connect_timeout(CONNECTING);
+            // A proxy would resolve names by itself.
+            builder.redirect(Policy::none()).no_proxy()
+        };
+        Ok(Self {
+            internal: internal.iter().map(read).collect::<anyhow::Result<_>>()?,
+            to_public: client().https_only(true).dns_resolver(Arc::new(PublicAddresses)).build()?,
+            to_internal: client().build()?,
+        })
+    }
+
+    /// The client that may call this address.
+    ///
+    /// # Errors
+    ///
+    /// Why none may, in a sentence for whoever named the address.
+    pub(super) fn client(&self, url: &str) -> Result<(&Client, Url), String> {
+        if url.len() > LONGEST {
+            return Err(format!("The address has {} bytes; at most {LONGEST} are taken.", url.len()));
+        }
+        let url = Url::parse(url).map_err(|error| {
+            format!("This is no address ({error}). Give one such as https://example.org/fairpost.")
+        })?;
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err("Leave out user name and password: the signature shows who calls.".to_owned());
+        }
+        if self.internal.iter().any(|allowed| allowed.origin() == url.origin()) {
+            return Ok((&self.to_internal, url));
+        }
+        if url.scheme() != "https" {
+            return Err("Only addresses with https:// are called.".to_owned());
+        }
+        // No name is resolved for these.
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        if host.parse().is_ok_and(|address| !is_public(address)) {
+            return Err(NOT_PUBLIC.to_owned());
+        }
+        Ok((&self.to_public, url))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_https_and_what_is_configured_is_called() {
+        let caller = WebhookClient::new(&["http://crm.internal:8080".to_owned()]).unwrap();
+        for url in
+            ["https://example.org/hook?a=b", "https://example.org:8443/", "http://crm.internal:8080/hook"]
+        {
+            assert!(caller.client(url).is_ok(), "{url}");
+        }
+        // `127.1` and its like are other ways to write the same address.
+        for url in [
+            "http://example.org/",
+            "https://127.0.0.1/",
+            "https://127.1/",
+            "https://2130706433/",
+            "https://0x7f.0.0.1/",
+            "https://[::1]/",
+            "https://[::ffff:10.0.0.1]/",
+            "https://169.254.169.254/latest",
+            "http://crm.internal/",
+            "http://crm.internal:8081/",
+            "ftp://example.org/",
+            "https://anna:secret@example.org/",
+            "example.org",
+            "",
+            "https:///",
+        ] {
+            assert!(caller.client(url).is_err(), "{url}");
+        }
+        for wrong in ["crm.internal", "http://crm.internal/hook", "http://crm.internal?a"] {
+            assert!(WebhookClient::new(&[wrong.to_owned()]).is_err(), "{wrong}");
+        }
+    }
+}

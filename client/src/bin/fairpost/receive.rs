@@ -1,0 +1,176 @@
+//! `fairpost show`, `open` and `refuse`: what recipients do.
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use fairpost::client::{self, Fraud, Opening};
+use fairpost::identity::Identity;
+use fairpost::secret_file::Destination;
+use fairpost_proto::evidence;
+use fairpost_proto::ids::{ExchangeId, Verdict};
+
+use crate::exit::Exit;
+use crate::files::{Exchange, Output, block_on, named, not_in_place, sealed_mail, write};
+use crate::query::{no_verdict, stands};
+use crate::show::{MailSummary, OutputFormat, meaning};
+use crate::trust_cache;
+
+/// Show who sent a sealed mail, what signing means, and until when. Signs nothing, tells nobody of the mail.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost show --cluster cluster.trust sealed.eml")]
+pub(crate) struct Show {
+    /// The cluster's trust file: to check that the sender is who it says.
+    #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
+    cluster: Option<PathBuf>,
+    /// Your identity: to check that the mail will open for you.
+    #[arg(long, value_name = "FILE", env = "FAIRPOST_IDENTITY", value_parser = named())]
+    identity: Option<PathBuf>,
+    #[command(flatten)]
+    form: OutputFormat,
+    /// The sealed mail, or the sealed attachment alone; - or nothing for standard input.
+    #[arg(value_name = "SEALED", default_value = "-")]
+    mail: PathBuf,
+}
+
+impl Show {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        let (mail, now) = (sealed_mail(&self.mail)?, fairpost::now());
+        let mut letter = MailSummary::of(&mail);
+        let mut faults: Vec<anyhow::Error> = Vec::new();
+        if let Some(path) = &self.cluster {
+            let checked = mail.check(&trust_cache::load(path)?, now);
+            match &checked {
+                // The sender's certificate is looked at after these.
+                Err(
+                    error @ (evidence::Error::ForeignCluster { .. }
+                    | evidence::Error::Lifetime { .. }
+                    | evidence::Error::CreatedLater { .. }),
+                ) => letter.not_checked = error.to_string(),
+                _ => letter.sender_vouched_for = Some(checked.is_ok()),
+            }
+            faults.extend(checked.err().map(client::Error::from).map(Into::into));
+        }
+        if let Some(path) = &self.identity {
+            let identity = Identity::load(path).with_context(|| path.display().to_string())?;
+            let checked = client::lock_for_recipient(&identity, &mail)
+                .and_then(|_lock| Ok(identity.chain()?.not_after()));
+            match &checked {
+                Ok(_) if mail.terms().expires <= now => {
+                    letter.too_late = Some("the deadline has passed".to_owned());
+                }
+                Ok(end) if *end < now => {
+                    letter.too_late = Some(format!(
+                        "your certificate ended at {end}. Get the next one (fairpost identity request)"
+                    ));
+                }
+                _ => letter.opens_for_you = Some(checked.is_ok()),
+            }
+            faults.extend(checked.err().map(Into::into));
+        }
+        self.form.print(&letter, MailSummary::table)?;
+        faults.into_iter().next().map_or(Ok(Exit::Yes), Err)
+    }
+}
+
+/// Accept a sealed mail: signs the receipt, and opens the mail. The sender then has proof that you got it.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  fairpost open --identity ben.id --cluster cluster.trust sealed.eml > mail.eml"
+)]
+pub(crate) struct Open {
+    #[command(flatten)]
+    exchange: Exchange,
+    #[command(flatten)]
+    output: Output,
+    /// Where a proof of fraud goes if the sender sealed something else than it signed [default: SEALED.ID.fraud, where ID is
+    /// the start of the exchange's id].
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    fraud_proof: Option<PathBuf>,
+}
+
+impl Open {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        let inputs = self.exchange.files();
+        let output = self.output.find(&inputs)?;
+        let (opened, fraud_file) = block_on(async {
+            let mut at = self.exchange.load()?;
+            let fraud_file = self.fraud_file(at.mail.exchange());
+            not_in_place(&fraud_file, &inputs)?;
+            let terms = at.mail.terms();
+            say!("Accepting the mail of {} to {}.", terms.sender.address, terms.recipient.address);
+            let opened = at.client.open(&at.identity, &mut at.mail).await;
+            Ok((opened, fraud_file))
+        })?;
+        match opened {
+            Ok(Opening::Opened { mut mail, length, .. }) => {
+                write(output, &mut mail)
+                    .context("the receipt is recorded; open the mail again once it can be written")?;
+                say!(
+                    "Your receipt is recorded, and the mail is open: {length} bytes, as the sender signed them."
+                );
+                Ok(Exit::Yes)
+            }
+            Ok(Opening::Shut(outcome)) => {
+                bail!("the mail stays shut. Verdict: {}: {}", outcome.verdict, meaning(outcome.verdict))
+            }
+            Err(client::Error::Fraud(fraud)) => {
+                keep(&fraud, &fraud_file);
+                Err(client::Error::Fraud(fraud).into())
+            }
+            Err(other) => Err(no_verdict(other)),
+        }
+    }
+
+    /// Of two mails that came by the same name, or from standard input, each has its own.
+    fn fraud_file(&self, exchange: ExchangeId) -> PathBuf {
+        let sealed = &self.exchange.mail;
+        let beside = || {
+            let name = if sealed == Path::new("-") { "sealed".into() } else { OsString::from(sealed) };
+            let id: String = exchange.to_string().chars().take(16).collect();
+            PathBuf::from([name, format!(".{id}.fraud").into()].into_iter().collect::<OsString>())
+        };
+        self.fraud_proof.clone().unwrap_or_else(beside)
+    }
+}
+
+/// Writes a proof of fraud, and says what to do with it.
+fn keep(fraud: &Fraud, path: &Path) {
+    let written = match &fraud.proof {
+        Ok(proof) => Destination::find(path)
+            .and_then(|file| file.write(|file| file.write_all(&proof.to_bytes())))
+            .map_err(|error| error.to_string()),
+        Err(error) => Err(error.to_string()),
+    };
+    match written {
+        Ok(()) => say!(
+            "The mail is released, and does not open to what its sender signed. {path} proves that. Keep the sealed mail \
+             with it: anybody can check both with\n  fairpost verify --cluster cluster.trust {path} --mail SEALED",
+            path = path.display()
+        ),
+        Err(error) => say!(
+            "The mail is released, and does not open to what its sender signed. No proof of that could be written \
+             ({error}). Keep the sealed mail, and open it again to get the proof."
+        ),
+    }
+}
+
+/// Decline a sealed mail. The sender then has proof of that, and nobody can open the mail.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost refuse --identity ben.id --cluster cluster.trust sealed.eml")]
+pub(crate) struct Refuse {
+    #[command(flatten)]
+    exchange: Exchange,
+}
+
+impl Refuse {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        let outcome = block_on(async {
+            let at = self.exchange.load()?;
+            at.client.refuse(&at.identity, &at.mail).await.map_err(no_verdict)
+        })?;
+        stands(outcome.verdict, Verdict::Refused)
+    }
+}

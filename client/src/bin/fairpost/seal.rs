@@ -1,0 +1,277 @@
+//! `fairpost seal`
+
+mod recipient;
+mod sealed_files;
+
+use std::io::{BufReader, BufWriter, Read, Seek};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::builder::FalseyValueParser;
+use clap::{ArgGroup, Args, ValueEnum};
+use fairpost::draft::{Draft, Warning};
+use fairpost::identity::Identity;
+use fairpost::mail::{self, Cover};
+use fairpost::seal::clock::Clock;
+use fairpost::seal::{self, Sealed};
+use fairpost::sealed_mail::SealedMail;
+use fairpost::spool::Spool;
+use fairpost::trust::Trust;
+use fairpost::{Address, address};
+use fairpost_proto::evidence;
+use fairpost_proto::ids::{Protocol, Span, Timestamp};
+
+use crate::duration::{duration, in_units};
+use crate::exit::{Exit, Usage};
+use crate::files::{
+    Cluster, IdentityArgs, ReadSeek, block_on, named, not_both, not_in_place, open_twice, shown,
+};
+use crate::{post, trust_cache};
+use recipient::Recipient;
+use sealed_files::SealedFiles;
+
+/// Seal a mail: the recipient can open it only by signing a receipt.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Example:\n  fairpost seal --identity anna.id --to ben.card --cluster cluster.trust mail.eml > sealed.eml\n\n\
+                  For several recipients, who get a sealed mail each:\n  fairpost seal --identity anna.id --to ben.card --to \
+                  carol.card --cluster cluster.trust --output sealed/ mail.eml\n\n\
+                  For somebody without a card:\n  fairpost seal --identity anna.id --to-address ben@example.net --cluster cluster.trust \
+                  mail.eml > sealed.eml",
+    group = ArgGroup::new("recipients").args(["to", "to_address"]).required(true).multiple(true)
+)]
+pub(crate) struct Seal {
+    #[command(flatten)]
+    who: IdentityArgs,
+    /// The recipient's card; - for standard input. Give it several times for several sealed mails.
+    #[arg(long, value_name = "FILE")]
+    to: Vec<PathBuf>,
+    /// The address of a recipient who has no card, in place of one: whoever has a valid certificate for it can accept the mail. It is
+    /// sealed under cmp1.
+    #[arg(long, value_name = "ADDRESS", value_parser = address::read)]
+    to_address: Vec<Address>,
+    #[command(flatten)]
+    cluster: Cluster,
+    /// Who can read the mail once it is released. Without this: cmp2 for those with a card.
+    #[arg(long, value_enum, env = "FAIRPOST_PROTOCOL")]
+    protocol: Option<Choice>,
+    /// How long the recipient has to accept: 12h, 3d, 2w, 14 days.
+    #[arg(long, value_name = "TIME", default_value = "3d", env = "FAIRPOST_EXPIRES", value_parser = span)]
+    expires: Span,
+    /// Write the sealed part alone, not a mail around it.
+    #[arg(long)]
+    bare: bool,
+    /// Seal the file byte for byte, with the lines that are for its sender alone, such as Bcc.
+    #[arg(long)]
+    as_is: bool,
+    /// Don't ask the cluster for the time and for its newest trust. Without this it has two seconds to answer.
+    #[arg(long, env = "FAIRPOST_OFFLINE", value_parser = FalseyValueParser::new())]
+    offline: bool,
+    /// Have the cluster confirm at once when the mail was posted, and write the proof of that to this file. For one recipient.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    post: Option<PathBuf>,
+    /// Write the opening of the mail's commitment to this file, or for several recipients into this directory. With it
+    /// you can prove what you wrote even if the mail is never accepted. It contains the mail unencrypted, and can't be
+    /// made later.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    opening: Option<PathBuf>,
+    /// Write to this file instead of standard output: whole, or not at all. In a folder, each recipient's mail gets a file with
+    /// the address as its name.
+    #[arg(long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// The mail (RFC 5322), headers and all; - or nothing for standard input.
+    #[arg(default_value = "-")]
+    mail: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Choice {
+    /// Whoever holds the sealed mail and the cluster's token.
+    Cmp1,
+    /// The recipient and the sender, with the cluster's token. Not the cluster.
+    Cmp2,
+}
+
+/// Where the results go.
+struct Files {
+    mails: SealedFiles,
+    openings: Option<SealedFiles>,
+}
+
+impl Seal {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        for (place, card) in self.to.iter().enumerate() {
+            not_both(card, &self.mail)?;
+            self.to.iter().take(place).try_for_each(|other| not_both(card, other))?;
+        }
+        let mut inputs: Vec<&Path> = vec![&self.who.identity, &self.cluster.cluster, &self.mail];
+        inputs.extend(self.to.iter().map(PathBuf::as_path));
+        if let (Some(Choice::Cmp2), Some(address)) = (self.protocol, self.to_address.first()) {
+            let message = format!(
+                "--protocol cmp2 takes a card, and there is only the address {address}: ask for the card, or leave --protocol away"
+            );
+            return Err(Usage(message).into());
+        }
+        let count = self.to.len() + self.to_address.len();
+        if let Some(post) = &self.post {
+            if count > 1 {
+                let message = "--post takes one recipient: seal the mails, and run `fairpost post` for each";
+                return Err(Usage(message.to_owned()).into());
+            }
+            not_in_place(post, &inputs)?;
+        }
+        let others = [&self.output, &self.post].into_iter().filter_map(Option::as_deref);
+        let mut files = Files {
+            mails: SealedFiles::find(self.output.as_deref(), count, self.bare, &inputs)?,
+            openings: self
+                .opening
+                .as_deref()
+                .map(|path| SealedFiles::for_openings(path, count, &inputs, others))
+                .transpose()?,
+        };
+        let (identity, trust) = (self.who.load()?, trust_cache::or_cached(self.cluster.load()?));
+        let recipients = self.recipients()?;
+        let addresses: Vec<_> = recipients.iter().map(Recipient::address).collect();
+        files.openings.iter().chain([&files.mails]).try_for_each(|files| files.check(&addresses))?;
+        let mut draft = self.draft()?;
+        self.warn(&draft, &recipients);
+        let (trust, now) = self.ask_cluster(trust)?;
+        if let [recipient] = recipients.as_slice() {
+            self.seal(&identity, recipient, &trust, now, &mut draft, &mut files)?;
+            return Ok(Exit::Yes);
+        }
+        // A card that does not convince is found before anything is written.
+        recipients.iter().try_for_each(|recipient| recipient.check(&trust, now))?;
+        for recipient in &recipients {
+            if let Err(error) = self.seal(&identity, recipient, &trust, now, &mut draft, &mut files) {
+                files.openings.into_iter().chain([files.mails]).for_each(SealedFiles::take_back);
+                let address = recipient.address();
+                return Err(error.context(format!("nothing was sealed, because of the mail to {address}")));
+            }
+        }
+        Ok(Exit::Yes)
+    }
+
+    fn recipients(&self) -> anyhow::Result<Vec<Recipient>> {
+        let with_card = self.to.iter().map(|path| Recipient::read_card(path));
+        with_card.chain(self.to_address.iter().cloned().map(Recipient::Address).map(Ok)).collect()
+    }
+
+    fn draft(&self) -> anyhow::Result<Draft<Box<dyn ReadSeek>>> {
+        let draft = Draft::read(open_twice(&self.mail)?).with_context(|| shown(&self.mail))?;
+        Ok(if self.as_is { draft.as_is()? } else { draft })
+    }
+
+    /// Says what each recipient's mail gives reason for, once.
+    fn warn<M: Read + Seek>(&self, draft: &Draft<M>, recipients: &[Recipient]) {
+        let mut said: Vec<Warning> = Vec::new();
+        for warning in recipients.iter().flat_map(|recipient| draft.warnings(recipient.address())) {
+            if !said.contains(&warning) {
+                let way_out =
+                    if matches!(warning, Warning::LeftOut { .. }) { " (--as-is keeps it)" } else { "" };
+                say!("Warning: {warning}{way_out}");
+                said.push(warning);
+            }
+        }
+    }
+
+    /// The newest trust, and the time by which the mail is dated.
+    fn ask_cluster(&self, trust: Trust) -> anyhow::Result<(Trust, Timestamp)> {
+        if self.offline {
+            return Ok((trust, fairpost::now()));
+        }
+        let (trust, clock) = block_on(async {
+            Ok(tokio::join!(trust_cache::fetch(&trust), Clock::compare(&trust, trust_cache::PATIENCE)))
+        })?;
+        if clock.is_refused() {
+            say!(
+                "Warning: {clock}. The mail is dated by the cluster's, so it can be opened; set this one, or the cluster refuses \
+                 to tell you what becomes of it"
+            );
+        }
+        Ok((trust, clock.now()))
+    }
+
+    fn seal(
+        &self,
+        identity: &Identity,
+        recipient: &Recipient,
+        trust: &Trust,
+        now: Timestamp,
+        draft: &mut (impl Read + Seek),
+        files: &mut Files,
+    ) -> anyhow::Result<()> {
+        let protocol = match self.protocol {
+            Some(Choice::Cmp1) => Protocol::Cmp1,
+            Some(Choice::Cmp2) => Protocol::Cmp2,
+            None => recipient.most_private(),
+        };
+        let options = seal::Options { protocol, lifetime: self.expires, now: Some(now) };
+        draft.rewind()?;
+        let mut part = Spool::new()?;
+        let mut opening = files.openings.as_ref().map(|_| Spool::new()).transpose()?;
+        let sealed =
+            recipient.seal(identity, trust, options, draft, BufWriter::new(&mut part), opening.as_mut());
+        let sealed = sealed.map_err(refusal)?;
+        part.rewind()?;
+        let mut result = if self.bare { part } else { pack(&sealed, part, now)? };
+        let length = result.size()?;
+        let (to, expires) = (&sealed.terms.recipient.address, sealed.terms.expires);
+        let header = self.post.is_some().then(|| SealedMail::read_header(&mut result)).transpose()?;
+        result.rewind()?;
+        // First, so that no mail leaves without its opening being stored.
+        if let (Some(openings), Some(mut opening)) = (&mut files.openings, opening) {
+            opening.rewind()?;
+            openings.write(to, &mut opening)?;
+        }
+        let file = files.mails.write(to, &mut result)?;
+        if let Some(warning) = Warning::of_length(length).filter(|_| !self.bare) {
+            say!("Warning: {warning} (--bare writes it alone)");
+        }
+        let place = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
+        say!(
+            "Sealed for {to} under {protocol}; to be accepted before {expires}. Exchange {}.{place}",
+            sealed.exchange
+        );
+        if let (Some(path), Some(mail)) = (&self.post, header) {
+            post::post(identity, trust, &mail, path).with_context(|| {
+                "the mail is sealed, and its posting is not confirmed: run `fairpost post` with it".to_owned()
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Why a mail was not sealed, with the cluster's limits as `--expires` takes them.
+fn refusal(error: seal::Error) -> anyhow::Error {
+    match error {
+        seal::Error::Refused(evidence::Error::Lifetime { least, most, .. }) => {
+            let (least, most) = (in_units(least), in_units(most));
+            Usage(format!("--expires: the cluster allows {least} to {most}")).into()
+        }
+        other => other.into(),
+    }
+}
+
+/// The mail around the sealed part.
+fn pack(sealed: &Sealed, part: Spool, now: Timestamp) -> anyhow::Result<Spool> {
+    let terms = &sealed.terms;
+    // Nobody can guess another's exchange id.
+    let id = sealed.exchange.to_string().get(..32).unwrap_or_default().to_owned();
+    let domain = terms.sender.address.as_str().rsplit_once('@').map(|(_, domain)| domain);
+    // A Message-ID has 250 characters at most.
+    let domain = domain.filter(|domain| id.len() + 1 + domain.len() <= 250).unwrap_or("invalid");
+    let cover = Cover {
+        from: &terms.sender.address,
+        to: &terms.recipient.address,
+        expires: terms.expires,
+        exchange: sealed.exchange,
+        protocol: terms.protocol,
+        message_id: &format!("{id}@{domain}"),
+        date: now,
+    };
+    let mut packed = Spool::new()?;
+    mail::pack(&cover, BufReader::new(part), BufWriter::new(&mut packed))?;
+    packed.rewind()?;
+    Ok(packed)
+}

@@ -1,0 +1,77 @@
+//! The newest trust of each cluster, so that a trust file from years ago still leads to today's servers.
+//!
+//! It is cached in the user's state directory (XDG Base Directory Specification) under the cluster's id. The trust file
+//! itself is never changed. The cache can only lead further: it must be of the same cluster, by its key.
+
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{env, fs};
+
+use fairpost::client::{Client, Options};
+use fairpost::trust::{self, Trust};
+use tokio::time::timeout;
+
+use crate::files::{block_on, load_trust};
+
+/// How long a command that also works offline waits for the cluster.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+
+fn folder() -> Option<PathBuf> {
+    let named = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let state = named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")))?;
+    Some(state.join("fairpost"))
+}
+
+/// This trust, or the cached one of the same cluster if that is newer.
+pub(crate) fn or_cached(trust: Trust) -> Trust {
+    match folder() {
+        Some(folder) => trust::newest(&folder, trust),
+        None => trust,
+    }
+}
+
+/// Whether `FAIRPOST_OFFLINE` is set, read as clap reads it for `seal --offline`.
+pub(crate) fn is_offline() -> bool {
+    let value = env::var("FAIRPOST_OFFLINE").unwrap_or_default().to_lowercase();
+    !["", "0", "f", "false", "n", "no", "off"].contains(&value.as_str())
+}
+
+/// The newest trust of the cluster of this file, as far as it can be had in time.
+pub(crate) fn load(path: &Path) -> anyhow::Result<Trust> {
+    let trust = or_cached(load_trust(path)?);
+    if is_offline() { Ok(trust) } else { block_on(async { Ok(fetch(&trust).await) }) }
+}
+
+/// The newest trust that the cluster gives in time, or this one.
+pub(crate) async fn fetch(trust: &Trust) -> Trust {
+    let Ok(client) = Client::new(trust.clone(), Options::default()).map(CachingClient) else {
+        return trust.clone();
+    };
+    let _ = timeout(PATIENCE, client.latest_trust()).await;
+    client.known_trust().as_ref().clone()
+}
+
+/// A client that caches the views it has learned when it is dropped, however its command ends.
+pub(crate) struct CachingClient(pub(crate) Client);
+
+impl Deref for CachingClient {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.0
+    }
+}
+
+impl Drop for CachingClient {
+    fn drop(&mut self) {
+        let known = self.known_trust();
+        if known.view().epoch() > self.trust().view().epoch()
+            && let Some(folder) = folder()
+            && fs::create_dir_all(&folder).is_ok()
+        {
+            // Nothing depends on it: the next command learns them again.
+            let _ = trust::keep(&folder, &known);
+        }
+    }
+}

@@ -1,0 +1,540 @@
+//! `fairpost verify`: what judges do, offline.
+
+pub(crate) mod evidence;
+mod extra_checks;
+
+use std::io::{self, Seek as _, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use clap::Args;
+use fairpost::authentication::Authentication;
+use fairpost::pades::TrustedCas;
+use fairpost::secret_file::Destination;
+use fairpost::spool::Spool;
+use fairpost::trust::Trust;
+use fairpost::{PostingProof, opening, saved};
+use fairpost_proto::ids::Verdict;
+use fairpost_proto::misconduct::{self, Misconduct};
+use fairpost_proto::proof::{Claim, Proof};
+use fairpost_proto::sealed;
+use fairpost_proto::terms::Terms;
+use fairpost_proto::verify::{self, Opening, Report};
+use serde::Serialize;
+
+use crate::exit::{self, Exit, Usage};
+use crate::files::{Cluster, named, not_both, not_in_place, open, shown, write};
+use crate::post;
+use crate::show::{OutputFormat, VERSION, meaning, names, table, word};
+use evidence::{Evidence, find_sealed, no_proof, read_evidence};
+use extra_checks::ExtraChecks;
+
+/// Judge a proof, with nothing but the cluster's trust file. No network.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output mail.eml\n  fairpost verify \
+                  --cluster cluster.trust certificate.pdf\n\n\
+                  Of a certificate, only the proof and the mail inside it count: nothing that is printed on its \
+                  page. Its seal is reported apart: it shows who issued the page.\n\n\
+                  A proof of posting says by when the sender had the mail posted, and not what became of it.\n\n\
+                  A proof of misconduct says which server signed two things that no honest server signs both.\n\n\
+                  Exits with 0 if the proof holds, whichever verdict it is of, and, for a released mail, the content was \
+                  shown to match; with 5 if it holds and no content was shown; with 6 if it proves that the sender \
+                  sealed something else than it signed, which is no proof of delivery; with 4 if it does not \
+                  hold, or if the seal, the posting or the opening that comes with it is not valid. \
+                  Only the verdict \"released\" is a delivery."
+)]
+pub(crate) struct Verify {
+    #[command(flatten)]
+    cluster: Cluster,
+    /// The sealed mail that the proof is about: shows that it opens to what the sender signed. A certificate has it inside.
+    #[arg(long, value_name = "SEALED")]
+    mail: Option<PathBuf>,
+    /// The opening of the mail's commitment: shows what the sender wrote, also if it was never accepted. May be a
+    /// certificate or a saved mail that has it inside.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    opening: Option<PathBuf>,
+    /// Require a PDF with a seal from a CA in this PEM file. Include the CA of the time-stamp service.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    seal_ca: Option<PathBuf>,
+    /// Write the mail that was proved to this file, to be read. Nothing is written unless the proof holds and the content was
+    /// shown to match.
+    #[arg(long, value_name = "FILE", value_parser = named())]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    form: OutputFormat,
+    /// The proof, or a certificate.pdf; - or nothing for standard input.
+    #[arg(default_value = "-")]
+    proof: PathBuf,
+}
+
+impl Verify {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        if let Some(mail) = &self.mail {
+            not_both(mail, &self.proof)?;
+        }
+        if let Some(output) = &self.output {
+            let optional =
+                [&self.mail, &self.opening, &self.seal_ca].into_iter().filter_map(Option::as_deref);
+            let inputs: Vec<&Path> = optional.chain([self.cluster.cluster.as_path(), &self.proof]).collect();
+            not_in_place(output, &inputs)?;
+        }
+        // Whether there is a mail to write, only a certificate itself can tell.
+        let lacks_mail = self.output.is_some() && self.mail.is_none() && self.opening.is_none();
+        let given = lacks_mail.then(|| read_evidence(&self.proof));
+        if let Some(Ok(Evidence { sealed: None, opening: None, .. })) = given {
+            let message = "--output takes the sealed mail: give it with --mail, or a certificate that has it \
+                           inside, or --opening";
+            return Err(Usage(message.to_owned()).into());
+        }
+        let (trust, mut annex) = (self.cluster.load()?, ExtraChecks::default());
+        let mut evidence = match given.unwrap_or_else(|| read_evidence(&self.proof)) {
+            Err(error) if exit::of(&error) == Exit::Invalid => {
+                self.print(&PostingReport::of_no_proof(), String::new(), &annex)?;
+                return Err(error);
+            }
+            given => given?,
+        };
+        if let Some(pdf) = evidence.pdf.as_mut().map(std::mem::take) {
+            say!(
+                "fairpost: judging the proof inside {}. What is printed on its page is not looked at: rely on what stands here",
+                shown(&self.proof)
+            );
+            annex.add_seal(&pdf, self.trusted_cas()?.as_ref());
+        } else if self.seal_ca.is_some() {
+            return Err(Usage(format!(
+                "--seal-ca requires a PDF certificate, and {} is none",
+                shown(&self.proof)
+            ))
+            .into());
+        }
+        let exit = if Misconduct::is(&evidence.proof) {
+            self.convict(&evidence.proof, &trust, &annex)?
+        } else if PostingProof::is(&evidence.proof) {
+            self.date(&evidence, &trust, &mut annex)?
+        } else {
+            self.decide(&evidence, &trust, &mut annex)?
+        };
+        annex.check()?;
+        Ok(exit)
+    }
+
+    fn print(&self, sheet: &impl Serialize, table: String, annex: &ExtraChecks) -> anyhow::Result<()> {
+        #[derive(Serialize)]
+        struct Both<'b, S> {
+            #[serde(flatten)]
+            sheet: &'b S,
+            #[serde(flatten)]
+            annex: &'b ExtraChecks,
+        }
+        self.form
+            .print(&Both { sheet, annex }, |_| if table.is_empty() { table } else { table + &annex.table() })
+    }
+
+    fn trusted_cas(&self) -> anyhow::Result<Option<TrustedCas>> {
+        let read =
+            |path: &Path| -> anyhow::Result<_> { Ok(TrustedCas::from_pem(&saved::text(open(path)?)?)?) };
+        self.seal_ca.as_deref().map(|path| read(path).with_context(|| shown(path))).transpose()
+    }
+
+    /// The sealed part from `--mail`, or else from the certificate.
+    fn sealed_part(&self, evidence: &Evidence) -> anyhow::Result<Option<Spool>> {
+        match (&self.mail, &evidence.sealed) {
+            (Some(path), _) => find_sealed(path).with_context(|| shown(path)).map(Some),
+            (None, sealed) => Ok(sealed.as_deref().map(Spool::of).transpose()?),
+        }
+    }
+
+    /// Verifies the opening from `--opening` or the certificate, and returns its mail if it matches `terms`.
+    fn committed_mail(
+        &self,
+        evidence: &Evidence,
+        terms: &Terms,
+        annex: &mut ExtraChecks,
+    ) -> anyhow::Result<Option<Spool>> {
+        let opening = match (&self.opening, &evidence.opening) {
+            (Some(path), _) => opening::find(open(path)?, terms.exchange()).with_context(|| shown(path))?,
+            (None, Some(embedded)) => Spool::of(embedded.as_slice())?,
+            (None, None) => return Ok(None),
+        };
+        annex.add_opening(opening, terms)
+    }
+
+    fn write_mail(&self, mail: Option<Spool>) -> anyhow::Result<()> {
+        let (Some(path), Some(mut mail)) = (&self.output, mail) else { return Ok(()) };
+        mail.rewind()?;
+        write(Some(Destination::find(path)?), &mut mail)
+    }
+
+    /// Judges a proof of a verdict, or of the sender's fraud.
+    fn decide(&self, evidence: &Evidence, trust: &Trust, annex: &mut ExtraChecks) -> anyhow::Result<Exit> {
+        let proof = match Proof::parse_for(&evidence.proof, trust.cluster()) {
+            Ok(proof) => proof,
+            Err(error) => {
+                // People read why on standard error.
+                self.print(&PostingReport::of_no_proof(), String::new(), annex)?;
+                let error = if evidence.pdf.is_some() {
+                    anyhow::Error::new(error).context(
+                        "the proof inside is damaged: get the certificate once more, and give the file as it came",
+                    )
+                } else {
+                    no_proof(&evidence.proof, error)
+                };
+                return Err(error.context(shown(&self.proof)));
+            }
+        };
+        let part = self.sealed_part(evidence)?;
+        self.output.as_deref().map(Destination::find).transpose()?;
+        let mut opened = self.output.as_ref().map(|_| Spool::new()).transpose()?;
+        let (report, judgement) = match &mut opened {
+            Some(mail) => judge(&proof, trust, part, mail),
+            None => judge(&proof, trust, part, io::sink()),
+        };
+        let judgement = match judgement {
+            // A full disk says nothing of the proof.
+            Err(verify::Error::Sealed(sealed::Error::Read(error) | sealed::Error::Write(error))) => {
+                return Err(error.into());
+            }
+            judgement => judgement,
+        };
+        if let (Some(report), Ok(_)) = (&report, &judgement) {
+            if let Some(posting) = &evidence.posting {
+                annex.add_posting(posting, trust, &report.terms);
+            }
+            annex.add_authentication(Authentication::of_proof(&proof));
+            let committed = self.committed_mail(evidence, &report.terms, annex)?;
+            self.write_mail(match report.opening {
+                Opening::Shown { .. } => opened,
+                Opening::NotShown => committed,
+                Opening::Fraud(_) => None,
+            })?;
+        }
+        let sheet = PostingReport::new(&proof, report.as_ref(), judgement.as_ref().err());
+        self.print(&sheet, sheet.table(annex.is_posted()), annex)?;
+        match (judgement, report) {
+            (Err(error @ verify::Error::OtherMail { .. }), Some(Report { terms, .. })) => {
+                Err(anyhow::Error::new(error).context(format!(
+                    "{} is another mail than the proof is about: that was sealed by {} for {} at {}",
+                    self.mail_name(),
+                    terms.sender.address,
+                    terms.recipient.address,
+                    terms.created
+                )))
+            }
+            (judgement, ..) => Ok(judgement?),
+        }
+    }
+
+    fn mail_name(&self) -> String {
+        self.mail.as_deref().map_or_else(|| "the one in the certificate".to_owned(), shown)
+    }
+
+    /// Judges a proof of posting, and whether the mail at hand is the one that was posted.
+    fn date(&self, evidence: &Evidence, trust: &Trust, annex: &mut ExtraChecks) -> anyhow::Result<Exit> {
+        let parsed = PostingProof::parse_for(&evidence.proof, trust.cluster());
+        let posted = parsed.and_then(|proof| {
+            let posted = proof.verify(trust)?;
+            Ok((proof, posted))
+        });
+        let judged = posted.map_err(anyhow::Error::from).and_then(|(proof, posted)| {
+            if let Some(part) = self.sealed_part(evidence)? {
+                proof
+                    .check_mail(part)
+                    .map_err(|error| anyhow::Error::from(error).context(self.mail_name()))?;
+            }
+            Ok(posted)
+        });
+        if let Ok(posted) = &judged {
+            self.write_mail(self.committed_mail(evidence, &posted.terms, annex)?)?;
+        }
+        let sheet = post::PostingReport::new(judged.as_ref().ok());
+        self.print(&sheet, sheet.table(), annex)?;
+        judged.map(|_| Exit::Yes)
+    }
+
+    /// Judges a proof of misconduct: it is against servers, and no mail belongs to it.
+    fn convict(&self, bytes: &[u8], trust: &Trust, annex: &ExtraChecks) -> anyhow::Result<Exit> {
+        if self.mail.is_some() || self.opening.is_some() {
+            return Err(Usage(
+                "this is a proof of a server's misconduct: leave out --mail and --opening".into(),
+            )
+            .into());
+        }
+        let parsed = Misconduct::parse_for(bytes, trust.cluster());
+        let conviction = parsed.and_then(|act| misconduct::verify(&act, trust));
+        let verdict = match &conviction {
+            Ok(conviction) => ProvenMisconduct {
+                culprit: Some(conviction.culprit.to_string()),
+                subject: Some(conviction.subject.clone()),
+                first: Some(conviction.first.clone()),
+                second: Some(conviction.second.clone()),
+                ..ProvenMisconduct::default()
+            },
+            Err(_) => ProvenMisconduct { valid: false, ..ProvenMisconduct::default() },
+        };
+        self.print(&verdict, verdict.table(), annex)?;
+        conviction.map(|_| Exit::Yes).map_err(Into::into)
+    }
+}
+
+/// The JSON form of `fairpost verify` for a proof of misconduct; null where nobody is convicted.
+#[derive(Debug, Serialize)]
+struct ProvenMisconduct {
+    version: u32,
+    valid: bool,
+    claim: &'static str,
+    culprit: Option<String>,
+    subject: Option<String>,
+    first: Option<String>,
+    second: Option<String>,
+}
+
+impl Default for ProvenMisconduct {
+    fn default() -> Self {
+        let (version, valid, claim) = (VERSION, true, "misconduct");
+        Self { version, valid, claim, culprit: None, subject: None, first: None, second: None }
+    }
+}
+
+impl ProvenMisconduct {
+    fn table(&self) -> String {
+        let Self { culprit: Some(culprit), subject: Some(subject), .. } = self else {
+            return table(&[("Convicted", "nobody".to_owned())]);
+        };
+        let said = |what: &Option<String>| format!("for {}", what.as_deref().unwrap_or_default());
+        table(&[
+            ("Convicted", culprit.clone()),
+            ("Signed twice", subject.clone()),
+            ("Once", said(&self.first)),
+            ("And", said(&self.second)),
+        ])
+    }
+}
+
+/// What the judge found, unless a step before the opening failed; and how the command ends. The mail goes to `out`, and counts
+/// if it was shown.
+fn judge(
+    proof: &Proof,
+    trust: &Trust,
+    part: Option<Spool>,
+    out: impl Write,
+) -> (Option<Report>, Result<Exit, verify::Error>) {
+    match verify::verify(proof, trust) {
+        Ok(mut report) => {
+            let exit = look_inside(proof, trust, part, out, &mut report);
+            (Some(report), exit)
+        }
+        Err(error) => (None, Err(error)),
+    }
+}
+
+/// The opening. What was seen goes into the report.
+fn look_inside(
+    proof: &Proof,
+    trust: &Trust,
+    part: Option<Spool>,
+    out: impl Write,
+    report: &mut Report,
+) -> Result<Exit, verify::Error> {
+    match part {
+        Some(part) => *report = verify::verify_with_mail(proof, trust, part, out)?,
+        None if proof.claim == Claim::Fraud => return Err(verify::Error::FraudUnseen),
+        None => {}
+    }
+    Ok(match (&report.opening, report.verdict) {
+        (Opening::NotShown, Verdict::Released) => Exit::NotShown,
+        // The sender itself can turn its proof of delivery into this claim: who asks for the one must not take the other for it.
+        (Opening::Fraud(_), _) => Exit::Fraud,
+        // Of the other verdicts nothing can be opened, so nothing is missing.
+        _ => Exit::Yes,
+    })
+}
+
+/// The steps, in their order.
+const STEPS: [&str; 6] = ["trust", "NRO", "evidence", "certificate", "token", "opening"];
+
+/// Which step an error is of.
+const fn step(error: &verify::Error) -> usize {
+    use verify::Error as E;
+    match error {
+        E::Cluster { .. } | E::Epoch { .. } => 0,
+        E::Nro(_) => 1,
+        E::Evidence(_) => 2,
+        E::LeafExchange { .. }
+        | E::LeafNro { .. }
+        | E::LeafEvidence { .. }
+        | E::Late { .. }
+        | E::Early { .. }
+        | E::Certificate(_) => 3,
+        E::Token { .. } => 4,
+        _ => 5,
+    }
+}
+
+/// The JSON form of `fairpost verify`.
+#[derive(Debug, Serialize)]
+struct PostingReport {
+    version: u32,
+    valid: bool,
+    /// Null if the file is damaged, or no proof.
+    claim: Option<&'static str>,
+    steps: Vec<Step>,
+    /// Null if a step before the opening failed: then nothing in the proof is to be relied on.
+    finding: Option<Finding>,
+}
+
+#[derive(Debug, Serialize)]
+struct Step {
+    name: &'static str,
+    /// "passed", "failed" or "not done".
+    result: &'static str,
+    detail: String,
+}
+
+#[derive(Debug, Serialize)]
+struct Finding {
+    verdict: String,
+    meaning: &'static str,
+    from: String,
+    to: String,
+    protocol: String,
+    created: String,
+    expires: String,
+    recorded: String,
+    exchange: String,
+    cluster: String,
+    epoch: u32,
+    voters: Vec<String>,
+    /// "shown", "not shown", "none" (there is nothing to open) or "fraud".
+    content: &'static str,
+}
+
+impl PostingReport {
+    /// For a file that is damaged, or no proof.
+    fn of_no_proof() -> Self {
+        let steps = STEPS.map(|name| Step { name, result: "not done", detail: String::new() });
+        Self { version: VERSION, valid: false, claim: None, steps: steps.into(), finding: None }
+    }
+
+    fn new(proof: &Proof, report: Option<&Report>, error: Option<&verify::Error>) -> Self {
+        let failed = error.map(|error| (step(error), error.to_string()));
+        let steps = STEPS.into_iter().enumerate().map(|(place, name)| {
+            let (result, detail) = match (&failed, report) {
+                (Some((at, error)), _) if *at == place => ("failed", error.clone()),
+                (Some((at, _)), _) if *at < place => ("not done", String::new()),
+                (_, Some(report)) => passed(place, report),
+                _ => ("passed", String::new()),
+            };
+            Step { name, result, detail }
+        });
+        Self {
+            version: VERSION,
+            valid: failed.is_none(),
+            claim: Some(if proof.claim == Claim::Fraud { "fraud" } else { "verdict" }),
+            steps: steps.collect(),
+            finding: report.map(Finding::new),
+        }
+    }
+
+    fn table(&self, is_posted: bool) -> String {
+        let steps: Vec<(&str, String)> = self
+            .steps
+            .iter()
+            .map(|step| match step.detail.as_str() {
+                "" => (step.name, step.result.to_owned()),
+                detail => (step.name, format!("{}: {detail}", step.result)),
+            })
+            .collect();
+        let mut text = table(&steps);
+        // Below a step that failed, people would take a verdict for proved.
+        if let Some(finding) = self.finding.as_ref().filter(|_| self.valid) {
+            text.push('\n');
+            text.push_str(&finding.table(is_posted));
+        }
+        text
+    }
+}
+
+/// How a step ended that did not fail.
+fn passed(place: usize, report: &Report) -> (&'static str, String) {
+    let terms = &report.terms;
+    let detail = match (place, &report.opening) {
+        (0, _) => format!("cluster {}", report.cluster),
+        (1, _) => format!("{} signed it, for {}", terms.sender.address, terms.recipient.address),
+        (2, _) => match report.verdict {
+            Verdict::Released => format!("{} signed the receipt", terms.recipient.address),
+            Verdict::Refused => format!("{} signed the refusal", terms.recipient.address),
+            Verdict::Withdrawn => format!("{} signed the withdrawal", terms.sender.address),
+            Verdict::Expired => "none is needed: the deadline had passed".to_owned(),
+        },
+        (3, _) => format!("voted for by {}; recorded at {}", names(&report.voters), report.time),
+        (4, _) => format!("the cluster's, for {}", report.verdict),
+        (_, Opening::Shown { bytes }) => format!("{bytes} bytes, as the sender signed them"),
+        (_, Opening::Fraud(garbage)) => format!("the sender locked something else than it signed: {garbage}"),
+        (_, Opening::NotShown) if report.verdict == Verdict::Released => {
+            return (
+                "not done",
+                "content not shown: give --mail, and a proof that discloses the lock".to_owned(),
+            );
+        }
+        (_, Opening::NotShown) => return ("not done", "nothing to open".to_owned()),
+    };
+    ("passed", detail)
+}
+
+impl Finding {
+    fn new(report: &Report) -> Self {
+        let terms = &report.terms;
+        Self {
+            verdict: word(Some(report.verdict)),
+            meaning: match report.opening {
+                Opening::Fraud(_) => {
+                    "the recipient accepted in time, and the mail is not what its sender signed"
+                }
+                _ => meaning(report.verdict),
+            },
+            from: terms.sender.address.to_string(),
+            to: terms.recipient.address.to_string(),
+            protocol: terms.protocol.to_string(),
+            created: terms.created.to_string(),
+            expires: terms.expires.to_string(),
+            recorded: report.time.to_string(),
+            exchange: report.exchange.to_string(),
+            cluster: report.cluster.to_string(),
+            epoch: report.epoch,
+            voters: report.voters.clone(),
+            content: match (&report.opening, report.verdict) {
+                (Opening::Shown { .. }, _) => "shown",
+                (Opening::Fraud(_), _) => "fraud",
+                (Opening::NotShown, Verdict::Released) => "not shown",
+                (Opening::NotShown, _) => "none",
+            },
+        }
+    }
+
+    fn table(&self, is_posted: bool) -> String {
+        let mut rows = vec![
+            ("Verdict", format!("{}: {}", self.verdict, self.meaning)),
+            ("Recorded", self.recorded.clone()),
+            ("From", self.from.clone()),
+            ("To", self.to.clone()),
+            ("Sealed", format!("{}, says the sender", self.created)),
+            ("Deadline", self.expires.clone()),
+            ("Exchange", self.exchange.clone()),
+            ("Content", self.content.to_owned()),
+        ];
+        // Of these the recipient has signed nothing, and what the sender signed it may have shown to nobody.
+        if matches!(self.verdict.as_str(), "withdrawn" | "expired") {
+            let what = if is_posted {
+                "that the mail arrived"
+            } else {
+                "that the mail was sent, or that it arrived"
+            };
+            rows.push(("Not proved", what.to_owned()));
+        }
+        if self.content == "fraud" {
+            rows.push(("Fraud by", self.from.clone()));
+        }
+        table(&rows)
+    }
+}

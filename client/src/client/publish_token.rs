@@ -1,0 +1,38 @@
+//! Handing in a token that was made here: so that the other party, and whoever asks later, gets it from any one node that is left.
+
+use std::time::Duration;
+
+use fairpost_api::v1::tokens_client::TokensClient;
+use fairpost_api::v1::{HandInTokensRequest, VerdictToken};
+use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::threshold::Token;
+use futures::future::{BoxFuture, join_all};
+use tokio::time::timeout;
+
+use super::{Client, response};
+
+/// How long the nodes may take: whoever asked waits meanwhile. One of them is enough, if it reaches the others.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+impl Client {
+    /// Hands the token to all nodes. One that can't take it, or knows no such call yet, is let be. What is never polled sends nothing.
+    pub(super) fn hand_in(&self, exchange: ExchangeId, state: i32, token: &Token) -> BoxFuture<'static, ()> {
+        let verdict = response::verdict(state.try_into().unwrap_or_default());
+        let code = verdict.map_or(0, |verdict| u32::from(verdict.code()));
+        let token = VerdictToken {
+            exchange: exchange.as_bytes().to_vec(),
+            verdict: code,
+            token: token.to_bytes().to_vec(),
+        };
+        let nodes = self.roster.nodes.iter().map(|node| TokensClient::new(node.channel.clone()));
+        let handed = nodes.map(|mut node| {
+            let request = HandInTokensRequest { tokens: vec![token.clone()] };
+            async move { timeout(PATIENCE, node.hand_in(request)).await.is_ok_and(|answer| answer.is_ok()) }
+        });
+        let handed = join_all(handed.collect::<Vec<_>>());
+        Box::pin(async move {
+            let nodes = handed.await.into_iter().filter(|taken| *taken).count();
+            tracing::debug!(%exchange, nodes, "a token that was made here was handed in");
+        })
+    }
+}

@@ -1,0 +1,175 @@
+//! What came of verifying a log.
+
+use super::Header;
+use crate::ids::{Digest, ExchangeId, Timestamp};
+use crate::merkle::Frontier;
+
+/// How many findings are kept; the others are counted.
+const SHOWN: usize = 100;
+
+/// What was looked at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Check {
+    /// Sequences, times and places.
+    Order,
+    /// Sizes and roots.
+    Tree,
+    /// Votes.
+    Votes,
+    /// What persons signed.
+    Statements,
+    /// Acknowledgements of later rounds.
+    Acknowledgements,
+    /// Tokens.
+    Token,
+    /// That no exchange is decided twice.
+    Once,
+    /// The end of the file.
+    End,
+}
+
+impl Check {
+    /// In a word.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Order => "order",
+            Self::Tree => "tree",
+            Self::Votes => "votes",
+            Self::Statements => "statements",
+            Self::Acknowledgements => "acknowledgements",
+            Self::Token => "token",
+            Self::Once => "once",
+            Self::End => "end",
+        }
+    }
+}
+
+/// Where something was found.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Location {
+    /// The entry's sequence.
+    pub sequence: Option<u64>,
+    /// The leaf's index in the log.
+    pub index: Option<u64>,
+    /// The exchange.
+    pub exchange: Option<ExchangeId>,
+}
+
+/// Something that is not as it should be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// By which check.
+    pub check: Check,
+    /// Where.
+    pub mark: Location,
+    /// What was expected, and what found.
+    pub problem: String,
+}
+
+/// The first findings, and how many there were.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// The first ones.
+    pub first: Vec<Finding>,
+    /// How many in all.
+    pub count: u64,
+}
+
+impl Findings {
+    pub(super) fn add(&mut self, check: Check, mark: Location, problem: String) {
+        self.count = self.count.saturating_add(1);
+        if self.first.len() < SHOWN {
+            self.first.push(Finding { check, mark, problem });
+        }
+    }
+
+    pub(super) fn append(&mut self, later: Self) {
+        self.count = self.count.saturating_add(later.count);
+        self.first.extend(later.first);
+        self.first.truncate(SHOWN);
+    }
+}
+
+/// How much was looked at.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Entries.
+    pub entries: u64,
+    /// Leaves.
+    pub leaves: u64,
+    /// Exchanges: each has a leaf for each of its rounds.
+    pub exchanges: u64,
+    /// Exchanges whose last leaf in the file says this, in the order of the verdicts' codes.
+    pub verdicts: [u64; 4],
+    /// Votes.
+    pub votes: u64,
+    /// Leaves with the votes of a quorum.
+    pub certified: u64,
+    /// NROs.
+    pub nros: u64,
+    /// Receipts, withdrawals and refusals.
+    pub evidence: u64,
+    /// Leaves whose signed statements were dropped.
+    pub dropped: u64,
+    /// Of them, those with neither the votes of a quorum nor a token, behind the log that a quorum has signed: nothing signed speaks for
+    /// them.
+    pub unproven: u64,
+    /// Tokens.
+    pub tokens: u64,
+    /// Acknowledgements.
+    pub acknowledgements: u64,
+    /// Leaves of later rounds.
+    pub later_rounds: u64,
+    /// Exchanges whose last leaf has neither the votes of a quorum nor a token here.
+    pub open: u64,
+}
+
+impl Counts {
+    /// Adds those of another section of the log. Exchanges are counted only at the end, over all sections.
+    pub(super) const fn add(&mut self, section: &Self) {
+        self.entries += section.entries;
+        self.leaves += section.leaves;
+        self.votes += section.votes;
+        self.certified += section.certified;
+        self.nros += section.nros;
+        self.evidence += section.evidence;
+        self.dropped += section.dropped;
+        self.tokens += section.tokens;
+        self.acknowledgements += section.acknowledgements;
+        self.later_rounds += section.later_rounds;
+    }
+}
+
+/// A log whose root a quorum has signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SignedRoot {
+    /// The last entry.
+    pub sequence: u64,
+    /// The log's size.
+    pub size: u64,
+    /// Its root.
+    pub root: Digest,
+    /// How many members signed it.
+    pub members: usize,
+}
+
+/// What came of a log.
+#[derive(Clone, Debug)]
+pub struct Verified {
+    /// The header.
+    pub header: Header,
+    /// Where the log ends in the file.
+    pub log: Frontier,
+    /// Sequence of the last entry.
+    pub sequence: u64,
+    /// Time of the last entry.
+    pub time: Timestamp,
+    /// How much was looked at.
+    pub counts: Counts,
+    /// The newest log that a quorum has signed.
+    pub vouched: Option<SignedRoot>,
+    /// What is wrong.
+    pub findings: Findings,
+    /// What is noteworthy, and not wrong.
+    pub notes: Findings,
+}

@@ -1,0 +1,96 @@
+//! What was found to hold already: signatures and certificate paths that need not be computed again.
+//!
+//! # Specification
+//!
+//! A server meets the same objects several times: a receipt when it is handed in, when its entry is applied, when a
+//! client asks again; a certificate with each mail of its owner. Whether a signature holds, and which anchor signed a
+//! path of certificates, follows from bytes alone and never changes. So that is what is remembered, under the SHA-256 of all these
+//! bytes. What depends on the time (is a certificate valid *now*?), on an address or on a deadline is
+//! checked each time anew.
+//!
+//! Only success is remembered: what fails is checked again, and its error made again.
+//!
+//! # Guarantees
+//!
+//! - Nothing passes with a memo that would not pass without: the key covers every byte that was checked, signature
+//!   included (`no_flipped_bit_of_evidence_counts` in `tests/promises/hostile.rs`, whose view remembers the unflipped).
+//! - Its memory is bounded, whatever comes ([`LruCache`]; `old_ones_are_forgotten`).
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use hashlink::LruCache;
+
+use crate::ids::Digest;
+use crate::level::Level;
+
+/// How many signatures are cached: those of several thousand exchanges, about 1 MiB.
+const SIGNATURES: usize = 16_384;
+/// How many paths: one for each person that is active just now.
+const PATHS: usize = 16_384;
+
+/// Remembers what was found to hold, for one view.
+#[derive(Debug)]
+pub(crate) struct VerifyCache {
+    signatures: Mutex<LruCache<Digest, ()>>,
+    paths: Mutex<LruCache<(Level, Digest), Path>>,
+}
+
+/// A path of certificates whose signatures hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Path {
+    /// The anchor's place in the view.
+    pub(crate) anchor: usize,
+    /// How many authorities stand between it and the signer.
+    pub(crate) between: usize,
+}
+
+impl Default for VerifyCache {
+    fn default() -> Self {
+        Self { signatures: Mutex::new(LruCache::new(SIGNATURES)), paths: Mutex::new(LruCache::new(PATHS)) }
+    }
+}
+
+impl VerifyCache {
+    /// Whether the object with this digest is known to be signed by its own first certificate's key.
+    pub(crate) fn is_signed(&self, object: &Digest) -> bool {
+        locked(&self.signatures).get(object).is_some()
+    }
+
+    /// The object with this digest is.
+    pub(crate) fn signed(&self, object: Digest) {
+        locked(&self.signatures).insert(object, ());
+    }
+
+    /// The path that is known for the certificates with this digest, by the rules of this level.
+    pub(crate) fn path(&self, level: Level, certificates: Digest) -> Option<Path> {
+        locked(&self.paths).get(&(level, certificates)).copied()
+    }
+
+    /// The certificates with this digest have this path, by the rules of this level.
+    pub(crate) fn leads(&self, level: Level, certificates: Digest, path: Path) {
+        locked(&self.paths).insert((level, certificates), path);
+    }
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // A map of facts is whole after each step.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_ones_are_forgotten() {
+        let key = |number: usize| Digest::of(&number.to_be_bytes());
+        let cache = VerifyCache::default();
+        for number in 0..2 * SIGNATURES {
+            cache.signed(key(number));
+            assert!(cache.is_signed(&key(0)), "it is used all the time, after {number}");
+        }
+        assert_eq!(locked(&cache.signatures).len(), SIGNATURES);
+        assert!(cache.is_signed(&key(2 * SIGNATURES - 1)));
+        assert!(!cache.is_signed(&key(1)));
+    }
+}
