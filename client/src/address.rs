@@ -15,15 +15,15 @@ const SHOWN: usize = 80;
 pub enum Error {
     /// There are letters in front of the `@` that no signature can have.
     #[error(
-        "{found:?} can't be used: in front of the @, Fairpost takes a to z, 0 to 9 and signs such as . - _ + only. Ask your \
-         mail provider for a second address (an alias) without other letters"
+        "{found:?} can't be used: in front of the @, Fairpost accepts a to z, 0 to 9 and signs such as . - _ + \
+         only. Ask your mail provider for a second address (an alias) without other letters"
     )]
     LocalPart {
         /// What was typed.
         found: String,
     },
     /// No domain is called so.
-    #[error("{found:?} is no address: no domain can have the name behind the @")]
+    #[error("{found:?} is not a valid address: the part after the @ is not a domain name")]
     Domain {
         /// What was typed.
         found: String,

@@ -53,7 +53,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// There is a CA already, or a part of one.
-    #[error("{path} is there already, and was not touched; choose another folder")]
+    #[error("{path} already exists, and was not changed; choose another directory")]
     Exists {
         /// What is there.
         path: PathBuf,
@@ -67,7 +67,7 @@ pub enum Error {
         source: pem::Error,
     },
     /// There is no key in the key's file.
-    #[error("{path} holds no Ed25519 key in PKCS #8")]
+    #[error("{path} contains no Ed25519 key in PKCS #8")]
     NoKey {
         /// The file.
         path: PathBuf,
@@ -82,7 +82,7 @@ pub enum Error {
     #[error("the certificate request: {0}")]
     Request(rcgen::Error),
     /// The request is for a key that Fairpost does not use.
-    #[error("the certificate request is for another kind of key than Ed25519")]
+    #[error("the certificate request is not for an Ed25519 key")]
     Algorithm,
     /// The key is one that anybody could sign with.
     #[error("the certificate request: {0}")]
@@ -96,7 +96,7 @@ pub enum Error {
         found: Vec<String>,
     },
     /// The certificate would outlive the CA's.
-    #[error("the CA's own certificate ends at {not_after}, before {days} days have passed")]
+    #[error("the CA's own certificate expires at {not_after}, in less than {days} days")]
     Days {
         /// The days asked for.
         days: u32,

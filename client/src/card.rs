@@ -17,7 +17,7 @@ pub enum Error {
     #[error("the card: {0}")]
     Armor(#[from] armor::Error),
     /// The text holds several, and nothing says which one is meant.
-    #[error("the card: expected one, found {found}: leave only the one that is meant")]
+    #[error("the card: expected one, found {found}: leave only the one that you mean")]
     Several {
         /// How many.
         found: usize,

@@ -30,7 +30,7 @@ pub const MAX_BYTES: usize = 4 * 1024 * 1024;
 pub enum Error {
     /// It is larger than any that is read.
     #[error(
-        "more than {MAX_BYTES} bytes, which is more than any certificates take: leave only those that are needed"
+        "the file has more than {MAX_BYTES} bytes, too many for certificates: leave only those that are needed"
     )]
     TooLarge,
     /// There is no certificate in it.
@@ -46,7 +46,7 @@ pub enum Error {
         found: Content,
     },
     /// There are several requests in it, and nothing says which one is meant.
-    #[error("expected one certificate request, found {found}: leave only the one that is meant")]
+    #[error("expected one certificate request, found {found}: leave only the one that you mean")]
     SeveralRequests {
         /// How many.
         found: usize,
@@ -55,7 +55,7 @@ pub enum Error {
     #[error("{0}")]
     Closed(String),
     /// A block in it is cut short, or damaged.
-    #[error("{0}. Save the file again from where it came")]
+    #[error("{0}. Save the file again from its source")]
     Damaged(pem::Error),
 }
 

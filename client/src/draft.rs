@@ -53,7 +53,7 @@ const LONGEST_BLANK: u64 = 1024;
 #[non_exhaustive]
 pub enum Error {
     /// There is nothing to seal.
-    #[error("the mail is empty, and its recipient would sign for nothing: save or export it once more")]
+    #[error("the mail is empty, and its recipient would sign for nothing: save or export it again")]
     Empty,
     /// Reading failed.
     #[error(transparent)]

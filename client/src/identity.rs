@@ -64,16 +64,16 @@ pub enum Error {
     #[error(transparent)]
     File(#[from] secret_file::Error),
     /// The file is not PEM.
-    #[error("this is no identity: {0}")]
+    #[error("this is not an identity file: {0}")]
     Pem(#[from] pem::Error),
     /// The file does not begin as an identity's does.
-    #[error("this is no identity: it does not begin with {TITLE:?} and an address")]
+    #[error("this is not an identity file: it does not begin with {TITLE:?} and an address")]
     Title,
     /// The address in it is not one.
-    #[error("this is no identity: {0}")]
+    #[error("this is not an identity file: {0}")]
     Address(#[from] AddressError),
     /// A block is missing, is there twice, or does not belong.
-    #[error("this is no identity: expected one block {expected}, found {found}")]
+    #[error("this is not an identity file: expected one block {expected}, found {found}")]
     Blocks {
         /// The label.
         expected: &'static str,
@@ -101,7 +101,7 @@ pub enum Error {
         found: KeyId,
     },
     /// The certificate is not for this address, not valid now, or not for signing mail.
-    #[error("the certificate does not suit {address}: {source}")]
+    #[error("the certificate is not valid for {address}: {source}")]
     Unsuitable {
         /// The identity's address.
         address: Address,

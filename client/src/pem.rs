@@ -20,13 +20,13 @@ const LINE: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A block does not end, or ends as another.
-    #[error("the {label} block has no -----END {label}----- line: the file is cut short")]
+    #[error("the {label} block has no -----END {label}----- line: the file is truncated")]
     Unended {
         /// Its label.
         label: String,
     },
     /// What is in a block is no base64.
-    #[error("the {label} block is no base64")]
+    #[error("the {label} block is not valid base64")]
     Base64 {
         /// Its label.
         label: String,

@@ -194,8 +194,8 @@ fn resolve(
         (Protocol::Cmp2, _) => {
             // Released programs match all variants of the error, so it can't have one more.
             let message = format!(
-                "{protocol} seals to the keys on the recipient's card, and there is only the address {address}: \
-                 ask for the card, or seal under {}",
+                "{protocol} encrypts to the key on the recipient's card, but only the address {address} was \
+                 given: ask for the card, or seal with {}",
                 Protocol::Cmp1
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message).into());

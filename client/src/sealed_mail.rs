@@ -42,16 +42,17 @@ use crate::spool::Spool;
 use age_header::AgeHeader;
 
 /// Why a mail without its sealed part does not open.
-const GIVEN_UP: &str = "this mail was kept without its sealed part: read it again";
+const GIVEN_UP: &str = "this mail was loaded without its sealed part: read it again";
 /// Why one does not of which only the header was read.
 const HEADER_ALONE: &str =
-    "of this mail only the header was read, or there is no more of it: it takes the whole sealed mail";
+    "only the header of this mail was read, or the rest is missing: this requires the whole sealed mail";
 /// Why there is no lock to disclose.
-const CUT: &str = "the sealed mail is cut before the end of its lock: it takes the whole mail, or a proof that does not show the content";
+const CUT: &str = "the sealed mail is truncated inside its lock (the encrypted file key): use the whole mail, or \
+                   a proof that does not show the content";
 
 /// What is there of a sealed part without content.
-const EMPTY: &str = "an empty attachment in its place: the file is cut there, or your mail program left the content out. Have it download \
-                     the whole mail, save that, and give it";
+const EMPTY: &str = "an empty attachment in its place: the file is truncated there, or your mail program left the \
+                     content out. Have it download the whole mail, save that, and give it";
 
 /// Why a sealed mail is not taken.
 #[derive(Debug, thiserror::Error)]
@@ -70,8 +71,8 @@ pub enum Error {
     Signature(#[from] cose::Error),
     /// The body is not the one that the sender signed.
     #[error(
-        "the sealed mail has digest {found}, and the sender signed {expected}: it was changed on the way, or its end is \
-         missing. For this it must be whole: save it again, or have the sender send it again"
+        "the sealed mail has digest {found}, but the sender signed {expected}: it was changed on the way, or its \
+         end is missing. This requires the whole mail: save it again, or have the sender send it again"
     )]
     Body {
         /// The digest that the sender signed.

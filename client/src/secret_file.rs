@@ -44,14 +44,14 @@ pub enum Error {
         source: io::Error,
     },
     /// Something is mounted there, as containers do it with single files: no other can take its place.
-    #[error("{path} is a mount point, and can't be replaced: mount its folder, or write elsewhere")]
+    #[error("{path} is a mount point, and can't be replaced: mount its directory, or write elsewhere")]
     Mounted {
         /// The file.
         path: PathBuf,
     },
     /// Others than its owner may read or write it.
     #[error(
-        "{path} has mode {mode:04o}, and it holds a secret: run chmod 600 {path}, or name its group in \
+        "{path} has mode {mode:04o}, but contains a secret: run chmod 600 {path}, or name its group in \
          FAIRPOST_SECRETS_GROUP"
     )]
     Mode {
@@ -61,7 +61,7 @@ pub enum Error {
         mode: u32,
     },
     /// It is larger than any that is read.
-    #[error("{path} has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("{path} has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// The file.
         path: PathBuf,

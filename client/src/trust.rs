@@ -28,7 +28,7 @@ pub enum Error {
     #[error("the trust file: {0}")]
     Armor(#[from] armor::Error),
     /// The text holds several, and nothing says which cluster is meant.
-    #[error("the trust file: expected that of one cluster, found {found}: leave only the one that is meant")]
+    #[error("the trust file: expected one cluster, found {found}: leave only the one that you mean")]
     Several {
         /// How many.
         found: usize,

@@ -52,7 +52,7 @@ pub enum Error {
         found: KeyId,
     },
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}")]
+    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
     Order {
         /// The one before.
         last: KeyId,
@@ -60,7 +60,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few operators agreed.
-    #[error("{found} of the proposal's operators approved it, and it takes {expected}")]
+    #[error("{found} of the proposal's operators approved it, and it takes {expected} approvals")]
     TooFew {
         /// As many as the proposal itself says.
         expected: u64,

@@ -27,7 +27,7 @@ const LINE: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that is read.
-    #[error("the file has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the file has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -41,14 +41,14 @@ pub enum Error {
         found: String,
     },
     /// The block does not end.
-    #[error("the block has no -----END {label}----- line: the file is cut short")]
+    #[error("the block has no -----END {label}----- line: the file is truncated")]
     Unended {
         /// Its label.
         label: &'static str,
     },
     /// What is in the block is no base64.
     #[error(
-        "the {label} block is damaged, and no base64 any more ({problem}): have it sent again, as a file"
+        "the {label} block is damaged, and is no longer valid base64 ({problem}): have it sent again, as a file"
     )]
     Base64 {
         /// Its label.

@@ -43,7 +43,7 @@ pub enum Error {
         found: &'static str,
     },
     /// A number or length is not in its shortest form, is of indefinite length, or uses a reserved head.
-    #[error("the head at {at} (0x{head:02x}) is not the shortest definite one")]
+    #[error("non-canonical CBOR: the head at {at} (0x{head:02x}) is not the shortest definite one")]
     NotDeterministic {
         /// Offset of the head.
         at: usize,

@@ -57,7 +57,7 @@ pub const MAX_BYTES: usize = view::MAX_BYTES + 32 * 1024;
 #[non_exhaustive]
 pub enum Error {
     /// It is larger than any that is read.
-    #[error("the change has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the change has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -102,7 +102,8 @@ pub enum Error {
     },
     /// Too few old members stay.
     #[error(
-        "{found} of the old members stay, and it takes {needed}, since they hand on the key and the evidence: replace fewer at a time"
+        "{found} of the old members stay, and it takes {needed} to pass on the key and the evidence: replace \
+         fewer at a time"
     )]
     Staying {
         /// The old quorum.
@@ -119,7 +120,10 @@ pub enum Error {
         at: Timestamp,
     },
     /// It would take the cluster back to a lower level.
-    #[error("the change is for level {found}, and the cluster is at level {least} already, where it stays")]
+    #[error(
+        "the change is for feature level {found}, but the cluster is at level {least} already, and cannot be \
+             downgraded"
+    )]
     Level {
         /// The cluster's level.
         least: Level,
@@ -128,7 +132,7 @@ pub enum Error {
     },
     /// This program does not know the level.
     #[error(
-        "the change is for level {found}, and this program knows none above {}: a newer version does",
+        "the change is for feature level {found}, and this program knows none above {}: upgrade it",
         Level::NEWEST
     )]
     Unknown {
@@ -158,7 +162,7 @@ pub enum Error {
         found: Digest,
     },
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}")]
+    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
     Order {
         /// The one before.
         last: KeyId,
@@ -174,7 +178,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few agreed.
-    #[error("{found} approve the change, and it takes {expected}")]
+    #[error("{found} approve the change, and it takes {expected} approvals")]
     TooFew {
         /// As many as the view asks for.
         expected: usize,

@@ -45,7 +45,7 @@ pub const MAX_BYTES: usize = 24 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that Fairpost makes.
-    #[error("the signed object has {found} bytes, at most {most} are read")]
+    #[error("the signed object has {found} bytes, the limit is {most}")]
     TooLarge {
         /// The largest of its kind.
         most: usize,

@@ -25,7 +25,7 @@ pub const MAX_COMMANDS: usize = 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that a leader makes.
-    #[error("the entry has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the entry has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,

@@ -51,7 +51,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few members say so.
-    #[error("{found} members say when the epoch begins, and it takes {expected}")]
+    #[error("{found} members say when the epoch begins, and {expected} are required")]
     TooFew {
         /// As many as make a verdict.
         expected: usize,

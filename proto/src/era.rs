@@ -42,13 +42,13 @@ pub enum Error {
         found: EraId,
     },
     /// Who signed is no member.
-    #[error("key {found} has signed, and no member has it")]
+    #[error("key {found} has signed, but belongs to no member")]
     NoMember {
         /// The key.
         found: KeyId,
     },
     /// It is another member's turn.
-    #[error("member {found} begins era {era}, and it is the turn of member {expected}")]
+    #[error("member {found} starts the log reset to era {era}, but it is the turn of member {expected}")]
     Turn {
         /// The era.
         era: u32,
@@ -58,7 +58,7 @@ pub enum Error {
         found: u16,
     },
     /// Too few call for it.
-    #[error("{found} members call for this era, and it takes {expected}")]
+    #[error("{found} members call for this era, and it takes {expected} to reset the log")]
     TooFew {
         /// As many as make a verdict.
         expected: usize,
@@ -66,7 +66,7 @@ pub enum Error {
         found: usize,
     },
     /// The calls are not in order, or one member's is there twice.
-    #[error("the call of member {found} does not come after that of member {last}")]
+    #[error("the calls are not sorted: that of member {found} does not come after that of member {last}")]
     Order {
         /// The one before.
         last: u16,
@@ -74,7 +74,7 @@ pub enum Error {
         found: u16,
     },
     /// The start lies behind what another call shows, or the call that it names is not there.
-    #[error("the era begins at entry {found}, and a member has come as far as entry {expected}")]
+    #[error("the log reset (era) begins at entry {found}, but a member has come as far as entry {expected}")]
     Behind {
         /// The furthest.
         expected: u64,

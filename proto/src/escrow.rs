@@ -52,13 +52,13 @@ pub enum Error {
     #[error("key {0} is no operator's in this epoch")]
     NoOperator(KeyId),
     /// What is sealed does not open.
-    #[error("the escrow does not open: it is damaged, or of another view")]
+    #[error("the escrowed share does not open: it is damaged, or from another view")]
     Damaged,
     /// A part is not one of this escrow.
-    #[error("key part {0} is of another copy, or damaged")]
+    #[error("key part {0} is of another escrow copy, or damaged")]
     WrongPart(usize),
     /// There are too few parts.
-    #[error("it takes the key parts of {needed} operators, and there are those of {found}")]
+    #[error("this requires the key parts of {needed} operators, and there are those of {found}")]
     TooFew {
         /// How many operators must agree.
         needed: usize,

@@ -39,7 +39,7 @@ pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that is read.
-    #[error("the proof of misconduct has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the proof of misconduct has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,

@@ -40,7 +40,7 @@ pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;
 #[non_exhaustive]
 pub enum Error {
     /// It is larger than any that is read.
-    #[error("the proof of posting has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the proof of posting has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -82,7 +82,7 @@ pub enum Error {
         found: Digest,
     },
     /// The postings do not stand in ascending order of their signers, so that one may be there twice.
-    #[error("posting: {found} does not come after {before}")]
+    #[error("posting: the signers are not sorted: {found} does not come after {before}")]
     Order {
         /// The signer before.
         before: KeyId,
@@ -90,7 +90,7 @@ pub enum Error {
         found: KeyId,
     },
     /// There are too few.
-    #[error("posting: {found} servers signed, and it takes {needed}")]
+    #[error("posting: {found} servers signed, and it takes {needed} for a quorum")]
     TooFew {
         /// The quorum.
         needed: usize,

@@ -49,10 +49,10 @@ pub enum Error {
     #[error(transparent)]
     Crl(#[from] CrlError),
     /// There is a list, and no authority of this view issued the certificate.
-    #[error("no authority of this view has issued the certificate, so no revocation list counts")]
+    #[error("no CA that this cluster trusts has issued the certificate, so no revocation list applies")]
     NoIssuer,
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}")]
+    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
     Order {
         /// The one before.
         last: KeyId,
@@ -61,7 +61,7 @@ pub enum Error {
     },
     /// Somebody approved who is not asked.
     #[error(
-        "{found} is neither the authority that issued the certificate nor one of the {expected} who may revoke it"
+        "{found} is neither the CA that issued the certificate nor one of the {expected} who may revoke it"
     )]
     Stranger {
         /// How many others there are.
@@ -71,7 +71,7 @@ pub enum Error {
     },
     /// Too few agreed.
     #[error(
-        "{found} approve the revocation, and it takes {expected}, or the authority that issued the certificate"
+        "{found} approve the revocation, and {expected} are required, or the CA that issued the certificate"
     )]
     TooFew {
         /// As many as the view asks for.

@@ -42,7 +42,7 @@ pub enum Error {
         found: u32,
     },
     /// Who signed, or who is suspected, is no member.
-    #[error("{role} has key {found}, and no member has")]
+    #[error("{role} has key {found}, which belongs to no member")]
     NoMember {
         /// Whose key it is.
         role: &'static str,

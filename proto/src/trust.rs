@@ -22,7 +22,7 @@ pub const MAX_BYTES: usize = 8 * 1024 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that is read.
-    #[error("the trust file has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the trust file has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,

@@ -43,7 +43,7 @@ pub enum Error {
         found: Upgrade,
     },
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}")]
+    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
     Order {
         /// The one before.
         last: KeyId,
@@ -59,7 +59,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few agreed.
-    #[error("{found} approve the upgrade, and it takes {expected}")]
+    #[error("{found} approve the upgrade, and it takes {expected} approvals")]
     TooFew {
         /// As many as the view asks for.
         expected: usize,
@@ -68,7 +68,7 @@ pub enum Error {
     },
     /// This program does not know the level.
     #[error(
-        "the upgrade is to level {found}, and this program knows none above {}: a newer version does",
+        "the upgrade is to level {found}, and this program knows none above {}: install a newer version",
         Level::NEWEST
     )]
     Unknown {

@@ -143,7 +143,7 @@ pub enum Error {
     #[error("opening: {0}")]
     Sealed(#[from] sealed::Error),
     /// Step 6: the mail does not open to what the sender signed. Against the sender, that is a proof of fraud.
-    #[error("opening: {0}; the sender locked something else than it signed")]
+    #[error("opening: {0}; the sender locked something other than what it signed")]
     Garbage(Garbage),
     /// Step 6: fraud is claimed, and the mail opens to what the sender signed.
     #[error("opening: fraud is claimed, but the mail opens to content {found}, as the terms say")]

@@ -40,7 +40,7 @@ pub const MAX_BYTES: usize = 512 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that a cluster makes.
-    #[error("the view has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the view has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -77,7 +77,7 @@ pub enum Error {
         problem: &'static str,
     },
     /// An authority that counts from a later level on only.
-    #[error("clusters take the authority {subject} from level {needed} on, and this one is of level {found}")]
+    #[error("the CA {subject} requires feature level {needed}, and this cluster is at level {found}")]
     Authority {
         /// Its name.
         subject: String,
@@ -87,7 +87,10 @@ pub enum Error {
         found: u16,
     },
     /// More operators must agree than there are.
-    #[error("{k} of {operators} operators can't agree")]
+    #[error(
+        "{k} of {operators} operators can't agree: the approval threshold must be between 1 and the number of \
+             operators"
+    )]
     Operators {
         /// How many must agree.
         k: u64,
@@ -435,7 +438,7 @@ pub(crate) fn check_draft(
         {
             return Err(Error::Member {
                 name: member.name.clone(),
-                problem: "its name does not come after the one before it",
+                problem: "its name does not come after the previous one: members must be sorted by name",
             });
         }
     }

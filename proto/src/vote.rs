@@ -40,7 +40,7 @@ pub enum Error {
         source: cose::Error,
     },
     /// The votes do not stand in ascending order of their signers, so that one may be there twice.
-    #[error("vote {place} is by {found}, which does not come after {before}")]
+    #[error("the votes are not sorted: vote {place} is by {found}, which does not come after {before}")]
     Order {
         /// Its place in the certificate.
         place: usize,
@@ -88,7 +88,7 @@ pub enum Error {
         source: merkle::Error,
     },
     /// There are too few votes.
-    #[error("{found} votes, and it takes {needed}")]
+    #[error("{found} votes, and it takes {needed} for a quorum certificate")]
     TooFew {
         /// The quorum.
         needed: usize,

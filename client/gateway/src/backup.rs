@@ -79,7 +79,11 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
 /// When the backup is incomplete, damaged or of a newer version, or the database is not empty.
 pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     let file = directory.join(DATABASE);
-    ensure!(file.is_file(), "{} is missing: this is no backup, or one that was interrupted", file.display());
+    ensure!(
+        file.is_file(),
+        "{} is missing: this is not a backup, or the backup was interrupted",
+        file.display()
+    );
     create_private(&config.data)?;
     // The backup itself stays as it is, and may be read-only.
     let scratch = tempfile::tempdir_in(&config.data)?;

@@ -100,7 +100,7 @@ impl Brand {
         let link = |key: &str, own: &Option<String>, inherited: &Option<String>| {
             let own = own
                 .as_deref()
-                .map(|text| web_url(text).with_context(|| format!("{key}: {text:?} is no https:// URL")));
+                .map(|text| web_url(text).with_context(|| format!("{key}: {text:?} is not an https:// URL")));
             anyhow::Ok(own.transpose()?.or_else(|| inherited.clone()))
         };
         let (zone, certificate_zone) = match &profile.time_zone {
@@ -187,7 +187,7 @@ fn logo(path: &Path) -> anyhow::Result<Logo> {
     std::fs::File::open(path)?.take(MAX_LOGO_BYTES + 1).read_to_end(&mut bytes)?;
     ensure!(
         bytes.len() as u64 <= MAX_LOGO_BYTES,
-        "it has more than {} kB, and goes with every mail: save it as PNG or JPEG, about 400 pixels wide",
+        "the image has more than {} kB, and is sent with every mail: save it as PNG or JPEG, about 400 pixels wide",
         MAX_LOGO_BYTES / 1000
     );
     Ok(Logo::new(bytes)?)
@@ -203,7 +203,7 @@ fn line(key: &str, text: &str) -> anyhow::Result<String> {
 
 fn color(text: &str) -> anyhow::Result<[u8; 3]> {
     let channels = text.strip_prefix('#').and_then(|digits| hex::decode(digits).ok()?.try_into().ok());
-    channels.with_context(|| format!("color: {text:?} is no colour such as \"#0b57c2\""))
+    channels.with_context(|| format!("color: {text:?} is not a colour such as \"#0b57c2\""))
 }
 
 fn web_url(text: &str) -> Option<String> {

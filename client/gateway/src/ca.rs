@@ -49,7 +49,7 @@ pub fn all(config: &Config) -> impl Iterator<Item = (CaRole, &Path)> {
 ///
 /// When its files can't be read, or do not go together.
 pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Timestamp> {
-    let somebody = somebody(config.customers.first().context("customers is empty")?)?;
+    let somebody = somebody(config.customers.first().context("`customers` in the configuration is empty")?)?;
     match ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), TOO_MANY_DAYS, now) {
         Err(ca::Error::Days { not_after, .. }) => Ok(not_after),
         Err(error) => Err(error.into()),

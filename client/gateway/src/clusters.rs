@@ -82,7 +82,7 @@ impl Clusters {
     pub fn open(settings: &[Settings], data: &Path) -> anyhow::Result<Self> {
         let mut names = HashSet::new();
         let clusters = settings.iter().map(|Settings { name, trust, weight }| {
-            ensure!(names.insert(name), "two clusters are called {name:?}: give each a name of its own");
+            ensure!(names.insert(name), "two clusters are called {name:?}: give each a unique name");
             let trust = trust::load(trust).with_context(|| format!("the cluster {name:?}"))?;
             let trust = trust::newest(data, trust);
             let client = Client::new(trust, client::Options::default())?;
@@ -105,7 +105,7 @@ impl Clusters {
             for Cluster { name, client, .. } in self.iter() {
                 let newest = client.latest_trust().await;
                 if let Err(error) = trust::keep(data, &newest) {
-                    tracing::warn!(cluster = name, "its newest trust file can't be saved: {error}");
+                    tracing::warn!(cluster = name, "cannot save the cluster's latest trust file: {error}");
                 }
             }
             sleep(DAY).await;
@@ -126,8 +126,8 @@ impl Clusters {
     /// When no cluster has a weight.
     pub fn choose(&self) -> anyhow::Result<&Cluster> {
         let all: u64 = self.0.iter().map(|(_, weight)| u64::from(*weight)).sum();
-        ensure!(all > 0, "no cluster takes new mails: give one in [[clusters]] a weight above 0");
-        self.at(rand::thread_rng().gen_range(0..all)).context("the weights have changed")
+        ensure!(all > 0, "no cluster accepts new mails: give one in [[clusters]] a weight above 0");
+        self.at(rand::thread_rng().gen_range(0..all)).context("the clusters' weights have changed")
     }
 
     /// The most days to accept that every cluster allows.
@@ -155,7 +155,10 @@ impl Clusters {
     pub fn get(&self, name: &str) -> anyhow::Result<&Cluster> {
         let found = self.iter().find(|cluster| cluster.name == name);
         found.with_context(|| {
-            format!("the cluster {name:?} still has mails, and is not in the configuration: name it there, with weight = 0")
+            format!(
+                "the cluster {name:?} still has mails, but is not in the configuration: add it there, with \
+                     weight = 0"
+            )
         })
     }
 

@@ -108,7 +108,7 @@ async fn files(
     has_content: bool,
 ) -> Vec<(&'static str, anyhow::Result<Option<Content>>)> {
     let store = &gateway.store;
-    let required = |file: anyhow::Result<Option<Content>>| file?.context("it is not there").map(Some);
+    let required = |file: anyhow::Result<Option<Content>>| file?.context("the file is missing").map(Some);
     let mut files = vec![(
         "posting.cbor",
         store.posting(&mail.exchange).await.map(|proof| proof.map(Content::from)).map_err(Into::into),

@@ -140,6 +140,6 @@ fn check(name: &str) -> anyhow::Result<()> {
     let is_part = |part: &str| {
         (1..=MAX_PART).contains(&part.len()) && !part.starts_with('.') && part.bytes().all(is_plain)
     };
-    ensure!(name.split('/').all(is_part), "{name:?} is no name for a file");
+    ensure!(name.split('/').all(is_part), "{name:?} is not a valid file name");
     Ok(())
 }

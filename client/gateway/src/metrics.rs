@@ -147,41 +147,56 @@ fn record() -> anyhow::Result<PrometheusHandle> {
         PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &BUCKETS)?;
     let recorder = recorder.build_recorder();
     let handle = recorder.handle();
-    ::metrics::set_global_recorder(recorder).context("metrics are recorded already in this process")?;
+    ::metrics::set_global_recorder(recorder)
+        .context("a metrics recorder is already installed in this process")?;
     describe();
     Ok(handle)
 }
 
 fn describe() {
-    describe_gauge!("fairpost_gateway_build_info", "1; the version that runs");
-    describe_gauge!("fairpost_gateway_start_time_seconds", Unit::Seconds, "start of the process, since 1970");
+    describe_gauge!("fairpost_gateway_build_info", "always 1; the label has the running version");
+    describe_gauge!(
+        "fairpost_gateway_start_time_seconds",
+        Unit::Seconds,
+        "start time of the process, in Unix seconds"
+    );
     describe_gauge!("fairpost_gateway_healthy", "1 if the database answers");
-    describe_gauge!("fairpost_gateway_mails", "mails by where they stand");
-    describe_gauge!("fairpost_gateway_tasks", "what is left to do");
-    describe_gauge!("fairpost_gateway_tasks_overdue", "what should have been done five minutes ago");
-    let end = "end of the authority's certificate, since 1970";
+    describe_gauge!("fairpost_gateway_mails", "mails by stage");
+    describe_gauge!("fairpost_gateway_tasks", "tasks in the queue");
+    describe_gauge!("fairpost_gateway_tasks_overdue", "tasks that were due more than five minutes ago");
+    let end = "expiry of the CA certificate, in Unix seconds";
     describe_gauge!("fairpost_gateway_authority_not_after_timestamp_seconds", Unit::Seconds, end);
-    describe_counter!("fairpost_gateway_submissions_total", "answers to Postfix, by code");
-    describe_histogram!("fairpost_gateway_task_seconds", Unit::Seconds, "time of a try of a task");
-    describe_counter!("fairpost_gateway_task_failures_total", "tries of tasks that failed");
-    describe_histogram!("fairpost_gateway_cluster_seconds", Unit::Seconds, "time until a cluster answers");
+    describe_counter!("fairpost_gateway_submissions_total", "LMTP replies to Postfix, by code");
+    describe_histogram!("fairpost_gateway_task_seconds", Unit::Seconds, "duration of one attempt at a task");
+    describe_counter!("fairpost_gateway_task_failures_total", "failed attempts at tasks");
+    describe_histogram!(
+        "fairpost_gateway_cluster_seconds",
+        Unit::Seconds,
+        "latency of requests to a cluster"
+    );
     describe_histogram!(
         "fairpost_gateway_relay_seconds",
         Unit::Seconds,
-        "time until Postfix has taken a mail"
+        "time until Postfix has accepted a mail"
     );
-    describe_counter!("fairpost_gateway_relayed_total", "mails handed to Postfix");
+    describe_counter!("fairpost_gateway_relayed_total", "mails submitted to Postfix");
     describe_counter!(
         "fairpost_gateway_relay_refusals_total",
-        "5xx replies by Postfix that are about the gateway"
+        "5xx replies from Postfix that point to a misconfiguration of the gateway"
     );
-    describe_counter!("fairpost_gateway_pickups_total", "what recipients did on their pages");
-    describe_counter!("fairpost_gateway_codes_total", "codes mailed to recipients, and wrong ones typed");
-    describe_counter!("fairpost_gateway_webhooks_total", "calls of customers' programs");
-    describe_counter!("fairpost_gateway_seals_total", "tries to seal a certificate");
-    describe_gauge!("fairpost_gateway_seal_failing", "1 if the last try to seal a certificate failed");
+    describe_counter!("fairpost_gateway_pickups_total", "recipients' actions on the pickup pages");
+    describe_counter!(
+        "fairpost_gateway_codes_total",
+        "one-time codes mailed to recipients, and wrong codes entered"
+    );
+    describe_counter!("fairpost_gateway_webhooks_total", "requests to the HTTP API");
+    describe_counter!("fairpost_gateway_seals_total", "attempts to seal a delivery certificate");
+    describe_gauge!(
+        "fairpost_gateway_seal_failing",
+        "1 if the last attempt to seal a delivery certificate failed"
+    );
     gauge!("fairpost_gateway_seal_failing").set(0);
-    let expiry = "expiry of the seal's certificate, since 1970";
+    let expiry = "expiry of the seal's certificate, in Unix seconds";
     describe_gauge!("fairpost_gateway_seal_not_after_timestamp_seconds", Unit::Seconds, expiry);
     describe_counter!(
         "fairpost_gateway_factor_calls_total",

@@ -184,7 +184,10 @@ impl OpenIdProvider {
             fetch::<Discovery>(self.client.get(format!("{issuer}/.well-known/openid-configuration"))).await;
         match discovery {
             Ok(discovery) if discovery.issuer.trim_end_matches('/') == issuer => Ok(discovery),
-            Ok(discovery) => Err(LoginError::Unavailable(anyhow!("it calls itself {:?}", discovery.issuer))),
+            Ok(discovery) => Err(LoginError::Unavailable(anyhow!(
+                "the provider reports its issuer as {:?}",
+                discovery.issuer
+            ))),
             Err(LoginError::Invalid(error)) => Err(LoginError::Unavailable(error)),
             Err(error) => Err(error),
         }
@@ -234,13 +237,13 @@ async fn fetch<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, LoginE
         body.extend(chunk);
         if body.len() > MAX_RESPONSE_BYTES {
             return Err(LoginError::Unavailable(anyhow!(
-                "an answer has more than {MAX_RESPONSE_BYTES} bytes"
+                "the response is larger than {MAX_RESPONSE_BYTES} bytes"
             )));
         }
     }
     // Without serde's message, which may quote a token.
     serde_json::from_slice(&body)
-        .map_err(|_| LoginError::Invalid(anyhow!("{} gave no valid answer", response.url())))
+        .map_err(|_| LoginError::Invalid(anyhow!("{} returned no valid response", response.url())))
 }
 
 /// Names and addresses match in any letter case; `sub` is an identifier, and must be equal.
@@ -263,7 +266,7 @@ fn person_name(claims: &Claims) -> Option<String> {
 }
 
 fn secure_url(text: &str) -> anyhow::Result<Url> {
-    let url = Url::parse(text).with_context(|| format!("{text:?} is no URL"))?;
+    let url = Url::parse(text).with_context(|| format!("{text:?} is not a URL"))?;
     let is_loopback = match url.host() {
         Some(Host::Ipv4(address)) => address.is_loopback(),
         Some(Host::Ipv6(address)) => address.is_loopback(),

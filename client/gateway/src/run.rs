@@ -71,10 +71,10 @@ impl Component {
     }
 
     async fn listen(self, address: SocketAddr) -> anyhow::Result<TcpListener> {
-        let advice = "`ss -ltnp` shows who has the port; or set another one";
+        let advice = "`ss -ltnp` shows which process uses the port; or configure another one";
         TcpListener::bind(address)
             .await
-            .with_context(|| format!("{} = {address} can't be served; {advice}", self.key()))
+            .with_context(|| format!("cannot listen on {} = {address}; {advice}", self.key()))
     }
 
     async fn serve(self, gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
@@ -133,7 +133,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     if timeout(GRACE, finishing).await.is_err() {
         warn!(
             seconds = GRACE.as_secs(),
-            "some work was not finished in time: it is done after the next start"
+            "some work did not finish before shutdown: it resumes after the next start"
         );
     }
     // Whoever copies gateway.db of a stopped gateway gets all of it.
@@ -142,7 +142,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     }
     match ended.transpose()? {
         None => Ok(()),
-        Some((name, Ok(()))) => Err(anyhow!("{name} ended by itself")),
+        Some((name, Ok(()))) => Err(anyhow!("{name} stopped unexpectedly")),
         Some((name, Err(error))) => Err(error.context(name)),
     }
 }
@@ -154,7 +154,7 @@ fn watchdog() -> impl FnMut() {
         if period.is_some_and(|period| fed.is_none_or(|fed| fed.elapsed() >= period / 10)) {
             fed = Some(Instant::now());
             if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]) {
-                warn!(%error, "the service manager's watchdog can't be fed");
+                warn!(%error, "cannot ping the service manager's watchdog");
             }
         }
     }

@@ -43,7 +43,7 @@ impl Seal {
     pub(crate) async fn apply(&self, pdf: Vec<u8>) -> anyhow::Result<Vec<u8>> {
         let sealed = self.breaker.call(async { Ok(Box::pin(self.sealer.seal(pdf)).await?) }).await;
         metrics::sealed(sealed.is_ok());
-        sealed.context("a certificate can't be sealed")
+        sealed.context("cannot seal a delivery certificate")
     }
 
     /// Makes a trial signature, with its time stamp.

@@ -9,8 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 /// It does not say which address it is: that would tell customers about the provider's network.
-pub(crate) const NOT_PUBLIC: &str =
-    "It leads to no public address. Only what the internet reaches is called; your provider can allow more.";
+pub(crate) const NOT_PUBLIC: &str = "The host has no public IP address. The gateway calls only public addresses; your provider can allow others.";
 
 /// Resolves names to public addresses alone.
 pub(crate) struct PublicAddresses;

@@ -39,10 +39,11 @@ impl Vault {
         })?;
         let identities = read_identities(&text).with_context(|| path.to_string())?;
         let first = identities.first().map(Identity::to_public);
-        let own = first.with_context(|| format!("{path} holds no key: make one with `age-keygen`"))?;
+        let own = first.with_context(|| format!("{path} contains no key: create one with `age-keygen`"))?;
         let mut recipients = vec![own];
         for recipient in recovery {
-            let problem = |problem| anyhow!("recovery: {recipient:?} is no age recipient (age1…): {problem}");
+            let problem =
+                |problem| anyhow!("recovery: {recipient:?} is not an age recipient (age1…): {problem}");
             recipients.push(recipient.trim().parse().map_err(problem)?);
         }
         Ok(Self { identities: identities.into(), recipients: recipients.into() })
@@ -72,7 +73,7 @@ impl Vault {
     pub(crate) fn decrypt_stream<R: BufRead>(&self, input: R) -> anyhow::Result<StreamReader<R>> {
         let identities = self.identities.iter().map(|identity| identity as &dyn age::Identity);
         let opened = Decryptor::new_buffered(input).and_then(|decryptor| decryptor.decrypt(identities));
-        opened.context("no key in the file that `keys` names opens this secret")
+        opened.context("no key in the file that `keys` names can decrypt this secret")
     }
 
     /// Decrypts what [`Vault::encrypt`] gave.
@@ -113,7 +114,7 @@ fn read_identities(text: &str) -> anyhow::Result<Vec<Identity>> {
         }
         // The line itself may be a secret.
         let Ok(identity) = line.parse() else {
-            bail!("line {} is no age identity (AGE-SECRET-KEY-1…)", place + 1);
+            bail!("line {} is not an age identity (AGE-SECRET-KEY-1…)", place + 1);
         };
         identities.push(identity);
     }
@@ -175,7 +176,7 @@ mod tests {
         write(file.path(), "# a key\nsecret words\n").unwrap();
         assert!(error(&[]).contains("line 2") && !error(&[]).contains("words"), "{}", error(&[]));
         write(file.path(), "").unwrap();
-        assert!(error(&[]).contains("holds no key"), "{}", error(&[]));
+        assert!(error(&[]).contains("contains no key"), "{}", error(&[]));
         let missing = Vault::open(Path::new("/nowhere/gateway.key"), &[]).err().unwrap();
         assert!(format!("{missing:#}").contains("age-keygen -o /nowhere/gateway.key"));
     }

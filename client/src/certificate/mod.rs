@@ -69,12 +69,15 @@ pub enum Error {
     #[error(transparent)]
     Proof(#[from] verify::Error),
     /// It is the recipient's proof of the sender's fraud.
-    #[error("there is no certificate of a sender's fraud: hand on the proof itself, with the sealed mail")]
+    #[error(
+        "no delivery certificate can be made for a sender's fraud: pass on the proof itself, with the sealed \
+             mail"
+    )]
     Fraud,
     /// The sealed part is too long.
     #[error(
-        "the sealed mail is longer than the {MAX_SEALED} bytes that fit into a certificate: make it without the mail, and hand \
-         that on beside it"
+        "the sealed mail is larger than the {MAX_SEALED} bytes that fit into a certificate: make it without the \
+         mail, and pass the mail on separately"
     )]
     TooLong,
     /// The mail can't be read.

@@ -28,14 +28,15 @@ pub enum ReadError {
     Mail(mail::Error),
     /// It is larger than any that is read.
     #[error(
-        "the PDF is larger than any certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once it is unpacked. If one is \
-         in there, take its files out with `pdfdetach -saveall`, and give the proof and --mail"
+        "the PDF is larger than any certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once it \
+         is unpacked. If it contains one, extract its files with `pdfdetach -saveall`, and give the proof and \
+         --mail"
     )]
     TooLarge,
     /// Parsing it takes far longer than any certificate.
     #[error(
-        "the PDF takes far longer to read than any certificate. If one is in there, take its files out with `pdfdetach \
-         -saveall`, and give the proof and --mail"
+        "the PDF takes far longer to read than any certificate. If it contains one, extract its files with \
+         `pdfdetach -saveall`, and give the proof and --mail"
     )]
     TooSlow,
     /// It opens with a password.
@@ -45,17 +46,17 @@ pub enum ReadError {
     Password,
     /// It can't be read, or not to its end.
     #[error(
-        "the PDF is damaged, or its end is missing: get the certificate once more, and give the file as it came"
+        "the PDF is damaged, or its end is missing: get the certificate again, and give the file unmodified"
     )]
     Damaged,
     /// There is no proof in it.
     #[error(
-        "this PDF has no certificate inside. One that was printed, scanned or exported to a new PDF has lost it, and what stands on the \
-         page proves nothing: give the file as it came"
+        "this PDF has no embedded proof. Printing, scanning or exporting a certificate to a new PDF loses the \
+         proof, and the page alone proves nothing: give the file unmodified"
     )]
     NoCertificate,
     /// There are several in it.
-    #[error("there are {found} certificates in it: save the one that is meant, and give that")]
+    #[error("the file contains {found} certificates: save the one that you mean, and give that")]
     Several {
         /// How many.
         found: usize,

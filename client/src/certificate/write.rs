@@ -87,7 +87,7 @@ pub(super) fn document(options: &Certificate<'_>, facts: Facts) -> Result<Vec<u8
             compress: Some(false),
             location: None,
         };
-        document.embed_file(embedded).ok_or_else(|| fault("two files have one name"))?;
+        document.embed_file(embedded).ok_or_else(|| fault("two embedded files have the same name"))?;
     }
     document.finish().map_err(|error| fault(&format!("{error:?}")))
 }

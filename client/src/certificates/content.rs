@@ -15,53 +15,50 @@ const PKCS7: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07];
 pub enum Content {
     /// A certificate, where a request was expected.
     #[error(
-        "this is a certificate, which an authority has issued already: give the request that `fairpost identity request` \
+        "this is a certificate, which a CA has issued already: give the request that `fairpost identity request` \
          prints"
     )]
     Certificate,
     /// A certificate request (PKCS #10).
-    #[error(
-        "this is a certificate request: send it to your authority, and install the certificate that comes back"
-    )]
+    #[error("this is a certificate request: send it to your CA, and install the certificate that comes back")]
     Request,
     /// A private key.
     #[error(
-        "this is a private key, and nobody else should have it. Your identity has its own: install the certificate that \
-         your authority issues for the request of `fairpost identity request`"
+        "this is a private key, and nobody else should have it. Your identity has its own: install the \
+         certificate that your CA issues for the request from `fairpost identity request`"
     )]
     PrivateKey,
     /// A key and its certificates under a password (PKCS #12).
     #[error(
-        "this is a PKCS #12 file (.p12, .pfx): a private key with its certificates, under a password. If the certificate \
-         is for your identity's own key, take it out with `openssl pkcs12 -in FILE -nokeys -out certificates.pem`, and install \
-         certificates.pem; else have your authority certify the request of `fairpost identity request`"
+        "this is a PKCS #12 file (.p12, .pfx): a private key with its certificates, under a password. If the \
+         certificate is for your identity's own key, take it out with `openssl pkcs12 -in FILE -nokeys -out \
+         certificates.pem`, and install certificates.pem; otherwise have your CA sign the request from `fairpost \
+         identity request`"
     )]
     Pkcs12,
     /// A public key.
-    #[error("this is a public key without a certificate: ask your authority for the certificate")]
+    #[error("this is a public key without a certificate: ask your CA for the certificate")]
     PublicKey,
     /// A list of revoked certificates.
-    #[error("this is a list of revoked certificates (CRL): ask your authority for your certificate")]
+    #[error("this is a list of revoked certificates (CRL): ask your CA for your certificate")]
     RevocationList,
     /// PKCS #7 without certificates.
     #[error(
-        "this is PKCS #7 without any certificate: ask your authority for the certificates (.cer, .crt, .pem or .p7b)"
+        "this is PKCS #7 without any certificate: ask your CA for the certificates (.cer, .crt, .pem or .p7b)"
     )]
     NoCertificates,
     /// A card.
     #[error(
-        "this is a card, which others need to write to its owner: install the certificate that your authority sent"
+        "this is a card, which others need to write to its owner: install the certificate that your CA sent"
     )]
     Card,
     /// A trust file.
     #[error(
-        "this is a cluster's trust file: give it with --cluster, and install the certificate that your authority sent"
+        "this is a cluster's trust file: give it with --cluster, and install the certificate that your CA sent"
     )]
     Trust,
     /// Nothing that is known here.
-    #[error(
-        "nothing in it is one: ask your authority for a file in PEM, DER or PKCS #7 (.pem, .crt, .cer, .p7b)"
-    )]
+    #[error("the file contains none: ask your CA for a file in PEM, DER or PKCS #7 (.pem, .crt, .cer, .p7b)")]
     Unknown,
 }
 

@@ -169,7 +169,10 @@ impl Client {
                         }
                         Ok(CheckedResponse::Undecided) => {}
                         Err(lie) => {
-                            tracing::warn!(lie, "a quorum's shares make an answer that does not prove itself")
+                            tracing::warn!(
+                                lie,
+                                "the answer combined from a quorum's signature shares does not verify"
+                            )
                         }
                     }
                     continue;
@@ -195,10 +198,7 @@ impl Client {
                     }
                     Err(lie) => {
                         self.lied(place, &lie);
-                        UnprovenResponse::Failed(
-                            Fault::Lied,
-                            format!("its answer does not prove itself: {lie}"),
-                        )
+                        UnprovenResponse::Failed(Fault::Lied, format!("its answer does not verify: {lie}"))
                     }
                 },
                 Ok(Err(status)) => {
@@ -213,7 +213,7 @@ impl Client {
             }
             if let UnprovenResponse::Failed(fault, message) = &said {
                 if *fault != Fault::Lied {
-                    tracing::debug!(place, message, "a node failed; asking the next");
+                    tracing::debug!(place, message, "a server failed; trying the next");
                     self.roster.failed(place);
                 }
                 if matches!(fault, Fault::Lied | Fault::Silent | Fault::Unavailable) {
@@ -309,7 +309,7 @@ impl Client {
         let alive = silent.iter().filter_map(|place| self.roster.nodes.get(*place)).map(is_alive);
         for (place, alive) in silent.iter().zip(join_all(alive).await) {
             if alive {
-                let message = "is there, and had no answer in time".to_owned();
+                let message = "is reachable, but did not answer in time".to_owned();
                 tally.hear(*place, UnprovenResponse::Failed(Fault::Unavailable, message));
             }
         }
@@ -349,7 +349,7 @@ pub(super) fn interpret(status: &Status) -> UnprovenResponse {
             if reason == Reason::Undecided {
                 return UnprovenResponse::Undecided;
             }
-            tracing::debug!(%reason, said = message.as_str(), "a node rejects the call");
+            tracing::debug!(%reason, said = message.as_str(), "a server rejected the request");
             UnprovenResponse::Rejected(Rejection { code: status.code(), reason, message })
         }
         Code::Unavailable | Code::DeadlineExceeded => UnprovenResponse::Failed(Fault::Unavailable, message),

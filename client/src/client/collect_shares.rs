@@ -185,7 +185,7 @@ impl<'c> ShareCollector<'c> {
 
     fn lied(&mut self, place: usize, lie: &str) {
         self.client.lied(place, lie);
-        self.refusals.insert(place, (Fault::Lied, format!("its share does not hold: {lie}")));
+        self.refusals.insert(place, (Fault::Lied, format!("its signature share does not verify: {lie}")));
     }
 
     /// The error when time has run out; none if nobody gave a share that may be right: then the call's own error says more.
@@ -206,7 +206,7 @@ fn all_but_liars(client: &Client, refusals: &mut BTreeMap<usize, (Fault, String)
     let mut schedule = Schedule::new(nodes, nodes, Duration::ZERO, now);
     for place in (0..nodes).filter(|place| client.roster.has_lied(*place)) {
         schedule.failed(place, now, LONGEST_PAUSE, call::share());
-        refusals.insert(place, (Fault::Lied, "has lied before, and is asked later".to_owned()));
+        refusals.insert(place, (Fault::Lied, "gave an invalid answer before, and is asked later".to_owned()));
     }
     schedule
 }

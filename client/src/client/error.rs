@@ -20,7 +20,7 @@ use crate::identity::{self, Identity};
 #[non_exhaustive]
 pub enum Error {
     /// No node could be reached. Asking again is safe.
-    #[error("no node could be reached: {}", listed(.failures))]
+    #[error("no server could be reached: {}", listed(.failures))]
     NotReached {
         /// The last failure of each node.
         failures: Vec<Failure>,
@@ -33,7 +33,7 @@ pub enum Error {
         failures: Vec<Failure>,
     },
     /// Nodes answered, and no answer proved itself.
-    #[error("no answer could be believed: {}", listed(.failures))]
+    #[error("no answer could be verified: {}", listed(.failures))]
     NotBelieved {
         /// The last failure of each node.
         failures: Vec<Failure>,
@@ -41,7 +41,8 @@ pub enum Error {
     /// Nodes say that there is no verdict, and they are so few that those who hold it can all be among the others. Asking
     /// again is safe.
     #[error(
-        "it is not known whether there is a verdict: that there is none is believed when {needed} nodes say so, and {found} do: {}",
+        "it is not known whether there is a verdict: {needed} servers must confirm that there is none, and only \
+         {found} did: {}",
         listed(.failures)
     )]
     NotEnough {
@@ -54,7 +55,7 @@ pub enum Error {
     },
     /// There is a verdict that a quorum has certified, and too few nodes gave their shares of its token just now. Asking
     /// again is safe.
-    #[error("it takes {needed} shares to make the token, and {found} came: {}", listed(.failures))]
+    #[error("the token requires {needed} signature shares, and only {found} arrived: {}", listed(.failures))]
     TooFewShares {
         /// How many make the token.
         needed: usize,
@@ -64,14 +65,15 @@ pub enum Error {
         failures: Vec<Failure>,
     },
     /// The cluster rejects it. Whether asking again can help, its [reason](Reason::is_retryable) says.
-    #[error("the cluster rejects it: {0}")]
+    #[error("the cluster rejected the request: {0}")]
     Rejected(Rejection),
     /// There is no verdict yet, so there is nothing to prove.
     #[error("the exchange is undecided: there is nothing to prove yet")]
     Undecided,
     /// The verdict on this exchange was reached with another statement of the sender than the one in this mail.
     #[error(
-        "the verdict is about another mail of the same exchange: its NRO is {found}, this mail's {expected}"
+        "the verdict is about another mail of the same exchange: its sender's statement (NRO) is {found}, this \
+         mail's is {expected}"
     )]
     OtherNro {
         /// Digest of the mail's NRO.
@@ -98,7 +100,8 @@ pub enum Error {
     },
     /// The mail is for another cluster than the trust file. Nothing was signed.
     #[error(
-        "the mail is for cluster {found}, and the trust file is of {expected}. Use the trust file of the mail's cluster"
+        "the mail is for cluster {found}, but the trust file is for {expected}. Use the trust file of the mail's \
+         cluster"
     )]
     OtherCluster {
         /// The cluster of the trust file.
@@ -108,8 +111,9 @@ pub enum Error {
     },
     /// By this machine's clock the mail was sealed in the future: that clock is wrong, or the sender's was. Nothing was signed.
     #[error(
-        "the mail says that it was sealed at {created}, and this machine's clock says {now}: one of the two is wrong. Look at \
-         this one first. If it is right, ask again later, or have the sender set its clock and seal the mail anew"
+        "the mail says that it was sealed at {created}, and this machine's clock says {now}: one of the two is \
+         wrong. Check this machine's clock first. If it is right, try again later, or have the sender set its \
+         clock and seal the mail again"
     )]
     CreatedLater {
         /// When the mail was sealed, as the sender says.
@@ -118,7 +122,7 @@ pub enum Error {
         now: Timestamp,
     },
     /// The sender's statement does not count. Nothing was signed.
-    #[error("the sender's statement does not count: {0}")]
+    #[error("the sender's signed statement is not valid: {0}")]
     Evidence(#[source] evidence::Error),
     /// The lock is bad, or not for this identity. Nothing was signed.
     #[error(transparent)]
@@ -128,7 +132,7 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] identity::Error),
     /// A member's address in the view is none.
-    #[error("the address of node {node}: {source}")]
+    #[error("the address of server {node}: {source}")]
     Address {
         /// The node.
         node: String,
@@ -136,7 +140,7 @@ pub enum Error {
         source: TargetError,
     },
     /// TLS can't be set up.
-    #[error("TLS for node {node}: {problem}")]
+    #[error("TLS for server {node}: {problem}")]
     Tls {
         /// The node.
         node: String,
@@ -166,7 +170,7 @@ impl Error {
         let ended = identity.chain().ok().map(Chain::not_after).filter(|end| *end < now);
         let message = match (&reason, ended) {
             (Reason::Certificate | Reason::Invalid | Reason::Stranger, Some(end)) => format!(
-                "the certificate of {} ended at {end}. Get the next one (`fairpost identity request`), and ask again",
+                "the certificate of {} expired at {end}. Renew it (`fairpost identity request`), and try again",
                 identity.address()
             ),
             _ => reason.explain(terms, now),
@@ -267,12 +271,13 @@ fn stranger(party: Party, identity: &Address, key: &KeyId, sender: &Address, rec
     };
     if is_named {
         return format!(
-            "the mail is for another key of yours: you are {identity}, and this identity has key {key}. Use the one that \
-             you had when it was sealed"
+            "the mail is for another key of yours: you are {identity}, and this identity has key {key}. Use the \
+             identity that you had when it was sealed"
         );
     }
     format!(
-        "this is for the {party}, and you are {identity} with key {key}; the mail is from {sender} to {recipient}"
+        "only the {party} may do this, and you are {identity} with key {key}; the mail is from {sender} to \
+         {recipient}"
     )
 }
 
@@ -311,6 +316,6 @@ pub struct Fraud {
 
 impl fmt::Display for Fraud {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the sender locked something else than it signed: {}", self.garbage)
+        write!(f, "the sealed content differs from what the sender signed: {}", self.garbage)
     }
 }

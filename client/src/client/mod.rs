@@ -253,7 +253,8 @@ impl Client {
             }
             Err(sealed::Error::Read(error) | sealed::Error::Write(error)) => {
                 let message = format!(
-                    "the receipt is recorded, and the mail could not be opened here: {error}. Make room, and open it again"
+                    "the receipt is recorded, but the mail could not be opened here: {error}. Free some disk \
+                     space, and open it again"
                 );
                 Err(io::Error::new(error.kind(), message).into())
             }
@@ -392,7 +393,7 @@ impl Client {
     /// The node at `place` gave an answer that does not prove itself.
     fn lied(&self, place: usize, lie: &str) {
         let node = self.roster.nodes.get(place).map(|node| node.name.as_str());
-        tracing::warn!(node, lie, "an answer does not prove itself");
+        tracing::warn!(node, lie, "a server's answer does not verify");
         self.roster.lied(place);
     }
 
@@ -400,7 +401,7 @@ impl Client {
     async fn check_for_receipt(&self, identity: &Identity, mail: &SealedMail) -> Result<Locked, Error> {
         if !mail.is_whole() {
             let message =
-                "of this mail only the header was read: it takes the whole sealed mail to sign a receipt";
+                "only the header of this mail was read: signing a receipt requires the whole sealed mail";
             return Err(io::Error::other(message).into());
         }
         self.check_mail(mail).await?;
@@ -422,7 +423,9 @@ impl Client {
         let asker = identity.key_id();
         let judge =
             |trust: &Trust, given| match response::outcome(trust, asker, mail.nro(), crate::now(), given)? {
-                CheckedResponse::Undecided => Err("it says undecided, and should have decided".to_owned()),
+                CheckedResponse::Undecided => {
+                    Err("the server reports undecided where a verdict is required".to_owned())
+                }
                 proven => Ok(proven),
             };
         match self.ask(method, identity, mail, Some(&evidence), call, judge).await {

@@ -32,7 +32,7 @@ impl Client {
         let handed = join_all(handed.collect::<Vec<_>>());
         Box::pin(async move {
             let nodes = handed.await.into_iter().filter(|taken| *taken).count();
-            tracing::debug!(%exchange, nodes, "a token that was made here was handed in");
+            tracing::debug!(%exchange, nodes, "submitted a locally combined token to the servers");
         })
     }
 }

@@ -86,58 +86,65 @@ impl Reason {
         let (created, expires) = (terms.created, terms.expires);
         match self {
             Self::TooLate => format!(
-                "the receipt was not recorded before the deadline, {expires} (this clock says {now}). Ask for the status some \
-                 time after that: it counts if enough nodes saw it in time (Released), else the mail is Expired"
+                "the receipt was not recorded before the deadline, {expires} (this clock says {now}). Check the \
+                 status later: the receipt still counts if enough servers saw it in time (Released), otherwise \
+                 the mail is Expired"
             ),
             Self::TooEarly => format!(
-                "it can expire only some time after its deadline, {expires}, and that is still to come (this clock says \
-                 {now}). Ask again later"
+                "the mail can expire only after its deadline, {expires}, and a grace period, which have not \
+                 passed yet (this clock says {now}). Try again later"
             ),
-            Self::Undecided => "there is no verdict yet. Ask again later".to_owned(),
+            Self::Undecided => "there is no verdict yet. Try again later".to_owned(),
             Self::Clock => format!(
-                "this machine's clock may be five minutes off, and is further off: it says {now}. Set it, and ask again"
+                "this machine's clock is more than five minutes off: it says {now}. Correct it, and try again"
             ),
             Self::Stranger => format!(
-                "this is for {} or {}, with the key that the mail names or a valid certificate, and you are taken for \
-                 neither. Use the identity that the mail names, or renew its certificate",
+                "only {} or {} may do this, with the key that the mail names or a valid certificate, and the \
+                 cluster recognizes you as neither. Use the identity that the mail names, or renew its certificate",
                 terms.sender.address, terms.recipient.address
             ),
             Self::Lifetime => format!(
-                "from {created} to {expires} is shorter or longer than the cluster allows. The sender must seal the mail again"
+                "the mail's lifetime, from {created} to {expires}, is shorter or longer than the cluster allows. \
+                 The sender must seal the mail again"
             ),
             Self::OtherCluster => format!(
-                "the mail is for cluster {}, and this is another. Use the trust file of that cluster",
+                "the mail is for cluster {}, not for this one. Use the trust file of that cluster",
                 terms.cluster
             ),
             Self::CreatedLater => format!(
-                "the mail says that it was sealed at {created}, and for the cluster that is still to come (this clock says \
-                 {now}). Ask again later, or have the sender set its clock and seal the mail again"
+                "the mail says that it was sealed at {created}, which is in the future by the cluster's clock \
+                 (this clock says {now}). Try again later, or have the sender set its clock and seal the mail \
+                 again"
             ),
             Self::Certificate => format!(
-                "the certificates of sender and recipient must be valid, by an authority that the cluster names, and the \
-                 sender's until {expires}; one is not. Whoever has it needs the next one (`fairpost identity request`)"
+                "a certificate is not valid. Those of sender and recipient must be unexpired and from a CA that \
+                 the cluster trusts, and the sender's must be valid until {expires}. Its owner must renew it \
+                 (`fairpost identity request`)"
             ),
-            Self::Malformed => "something has not the form that the protocol prescribes, or a signature does not hold. The \
-                                mail was damaged on its way, or one side is of another version: get it again, or update"
+            Self::Malformed => "the request is malformed, or a signature does not verify. The mail was damaged in \
+                                transit, or client and server versions differ: get the mail again, or update"
                 .to_owned(),
-            Self::Foreign => "what was handed in belongs to another mail or another call: a fault of this program. Update it"
+            Self::Foreign => "the submitted evidence belongs to another mail or another call: this is a bug in \
+                              this program. Update it"
                 .to_owned(),
-            Self::Presence => "evidence is missing, or there where there must be none: a fault of this program. Update it"
+            Self::Presence => "evidence is missing, or present where none is allowed: this is a bug in this \
+                               program. Update it"
                 .to_owned(),
-            Self::Invalid => "what was signed did not hold any more when it was to be recorded. See whether the certificates \
-                              of sender and recipient have ended"
+            Self::Invalid => "the signed statements were no longer valid when they were to be recorded. Check \
+                              whether the certificates of sender and recipient have expired"
                 .to_owned(),
-            Self::Overloaded => "the nodes have as much to do as they take on. Ask again later".to_owned(),
-            Self::EvidenceDropped => "the verdict stands, but the cluster has dropped its evidence, as the time to keep it \
-                                      was over. Only a proof that was fetched before can show it"
+            Self::Overloaded => "the servers are overloaded. Try again later".to_owned(),
+            Self::EvidenceDropped => "the verdict is final, but the cluster has dropped its evidence after the \
+                                      retention period. Only a proof that was fetched earlier can show it"
                 .to_owned(),
             Self::Other(name) => match name.as_str() {
-                "EPOCH_OVER" => "it has no verdict on this mail and can't reach one any more: the servers that \
-                                 were to decide it are gone. The sender must seal the mail again. If the mail had a \
-                                 verdict, ask the cluster's operators to restore it from a backup"
+                "EPOCH_OVER" => "the cluster has no verdict on this mail and can't reach one any more: the \
+                                 servers that were to decide it are gone. The sender must seal the mail again. If \
+                                 the mail had a verdict, ask the cluster's operators to restore it from a backup"
                     .to_owned(),
-                "DISK_FULL" => "the server's disk is full, so it accepts no new mails. Ask again later".to_owned(),
-                _ => format!("its reason is {name:?}, which this version does not know. Update this program"),
+                "DISK_FULL" => "the server's disk is full, so it accepts no new mails. Try again later".to_owned(),
+                _ => format!("the cluster gave the reason {name:?}, which this version does not know. Update this \
+                              program"),
             },
         }
     }

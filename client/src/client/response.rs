@@ -48,19 +48,21 @@ pub(super) fn outcome(
             Some(check::<Withdrawal>(bytes, exchange, Some(terms.sender.key))?)
         }
         (Verdict::Expired, None) => None,
-        (Verdict::Expired, Some(_)) => return Err("Expired comes with evidence".to_owned()),
+        (Verdict::Expired, Some(_)) => {
+            return Err("the verdict Expired must not come with evidence".to_owned());
+        }
         // The token alone proves the verdict.
         (_, None) if given.evidence_dropped_millis > 0 => {
             // It is kept for so long after the verdict, which is later. This machine's clock may be slow.
             let kept = terms.created.plus(trust.view().parameters().retention);
             if now.plus(WINDOW) < kept {
                 return Err(format!(
-                    "it says at {now} that it has dropped evidence that is kept until {kept}"
+                    "the server says at {now} that it has dropped evidence that must be kept until {kept}"
                 ));
             }
             None
         }
-        (verdict, None) => return Err(format!("{verdict} comes without evidence")),
+        (verdict, None) => return Err(format!("the verdict {verdict} comes without evidence")),
     };
     let expected = nro.digest();
     let evidence = match named {
@@ -68,7 +70,9 @@ pub(super) fn outcome(
         // nodes say this, too, if the verdict is about that one.
         Some(found) if found != expected => {
             if asker == terms.sender.key {
-                return Err(format!("its evidence is for NRO {found}, not {expected}"));
+                return Err(format!(
+                    "its evidence is for the sender's statement (NRO) {found}, not {expected}"
+                ));
             }
             None
         }
@@ -101,7 +105,7 @@ pub(super) fn proof(
         return Err(format!("the proof is for exchange {}, and {exchange} was asked for", report.exchange));
     }
     if report.verdict != expected {
-        return Err(format!("it says {expected}, and its proof is for {}", report.verdict));
+        return Err(format!("the server reports {expected}, but its proof is for {}", report.verdict));
     }
     Ok((proof, report))
 }
@@ -112,7 +116,7 @@ pub(super) fn verdict(state: State) -> Result<Verdict, String> {
         State::Withdrawn => Ok(Verdict::Withdrawn),
         State::Refused => Ok(Verdict::Refused),
         State::Expired => Ok(Verdict::Expired),
-        other => Err(format!("its state is {}", other.as_str_name())),
+        other => Err(format!("unexpected state {}", other.as_str_name())),
     }
 }
 

@@ -139,16 +139,22 @@ impl Shares {
         let certificate = Certificate::parse(&given.certificate).map_err(|error| error.to_string())?;
         let leaf = *certificate.leaf();
         if leaf.exchange != self.exchange {
-            return Err(format!("its certificate is for exchange {}, not {}", leaf.exchange, self.exchange));
+            return Err(format!(
+                "its quorum certificate is for exchange {}, not {}",
+                leaf.exchange, self.exchange
+            ));
         }
         if leaf.verdict != verdict {
-            return Err(format!("it says {verdict}, and its certificate is for {}", leaf.verdict));
+            return Err(format!(
+                "the server reports {verdict}, but its quorum certificate is for {}",
+                leaf.verdict
+            ));
         }
         let evidence = Some(&given.evidence).filter(|bytes| !bytes.is_empty()).map(|bytes| Digest::of(bytes));
         let found = (Digest::of(&given.nro), evidence);
         if found != (leaf.nro, leaf.evidence) {
             return Err(format!(
-                "its certificate names {:?}, and with it came {found:?}",
+                "its quorum certificate names {:?}, but it sent {found:?}",
                 (leaf.nro, leaf.evidence)
             ));
         }
@@ -170,7 +176,7 @@ impl Shares {
         }
         let members = self.trust.view_of(ground.epoch).map_or(0, |view| view.members().len());
         let index = (0..).take(members).find(|index| self.verify(ground, *index, share).is_ok());
-        index.ok_or_else(|| format!("it is no member's share of epoch {}", ground.epoch))
+        index.ok_or_else(|| format!("the signature share is not from a member of epoch {}", ground.epoch))
     }
 
     fn message(&self, verdict: Verdict) -> Message {

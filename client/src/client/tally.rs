@@ -95,12 +95,13 @@ impl ResponseTally {
             .map(|(place, said)| {
                 let node = names.get(place).map_or_else(|| place.to_string(), |name| (*name).to_owned());
                 let (fault, message) = match said {
-                    UnprovenResponse::Undecided => (Fault::Undecided, "says undecided".to_owned()),
-                    UnprovenResponse::Rejected(rejection) => {
-                        (Fault::Rejected, format!("rejects it, and too few others do: {rejection}"))
-                    }
+                    UnprovenResponse::Undecided => (Fault::Undecided, "reports undecided".to_owned()),
+                    UnprovenResponse::Rejected(rejection) => (
+                        Fault::Rejected,
+                        format!("rejects the request, but too few other servers agree: {rejection}"),
+                    ),
                     UnprovenResponse::Failed(Fault::Unreachable, message) if self.sent.contains(&place) => {
-                        (Fault::Silent, format!("{message}; before that it was asked, and did not answer"))
+                        (Fault::Silent, format!("{message}; an earlier request to it got no answer"))
                     }
                     UnprovenResponse::Failed(fault, message) => (fault, message),
                 };
@@ -214,6 +215,6 @@ mod tests {
         let mut tally = tally();
         tally.hear(2, UnprovenResponse::Undecided);
         assert!(matches!(tally.give_up(&["n1"]), Error::NotEnough { needed: 3, found: 1, .. }));
-        assert_eq!(failed(Fault::Silent).to_string(), "no node could be reached: n1: refused; n2: why");
+        assert_eq!(failed(Fault::Silent).to_string(), "no server could be reached: n1: refused; n2: why");
     }
 }

@@ -435,7 +435,11 @@ impl Watch<'_> {
                 if let UnprovenResponse::Failed(Fault::Overloaded, message) = &said
                     && !mem::replace(&mut self.turned_away, true)
                 {
-                    tracing::debug!(place, message, "a node takes no watch; others are asked for the status");
+                    tracing::debug!(
+                        place,
+                        message,
+                        "a server refused the watch; polling the others for the status"
+                    );
                     self.next_check = now;
                 }
                 Some(said)
@@ -487,7 +491,7 @@ impl Watch<'_> {
                 let tells = self.line.tells(place, self.alone);
                 if self.line.is_flood() {
                     self.hang_up(place, self.alone, Duration::ZERO);
-                    let message = "says undecided without a pause".to_owned();
+                    let message = "floods the stream with undecided messages".to_owned();
                     return self.take(place, UnprovenResponse::Failed(Fault::Broken, message)).map(|()| None);
                 }
                 self.tally.hear(place, UnprovenResponse::Undecided);
@@ -498,7 +502,7 @@ impl Watch<'_> {
                 if self.line.place() == Some(place) {
                     self.hang_up(place, Instant::now(), Duration::ZERO);
                 }
-                let message = format!("its answer does not prove itself: {lie}");
+                let message = format!("its answer does not verify: {lie}");
                 self.take(place, UnprovenResponse::Failed(Fault::Lied, message)).map(|()| None)
             }
         }
@@ -516,7 +520,9 @@ impl Watch<'_> {
                 self.made = Some((handing, outcome));
             }
             Ok(CheckedResponse::Undecided) => {}
-            Err(lie) => tracing::warn!(lie, "a quorum's shares make an answer that does not prove itself"),
+            Err(lie) => {
+                tracing::warn!(lie, "the answer combined from a quorum's signature shares does not verify")
+            }
         }
     }
 

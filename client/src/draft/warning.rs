@@ -62,30 +62,32 @@ impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LeftOut { fields } => {
-                write!(f, "left out what is in the mail for its sender alone: {}", listed(fields))
+                write!(f, "removed header fields that are private to the sender: {}", listed(fields))
             }
             Self::Kept { fields } => write!(
                 f,
-                "a signed part of the mail has lines that are for its sender alone, and the recipient will read them: {}. \
-                 Without them the signature would break. Forward that part anew if they must not be read",
+                "a signed part of the mail has header fields that are private to the sender, and the recipient \
+                 will see them: {}. Removing them would break the signature. Forward that part again if they must \
+                 stay private",
                 listed(fields)
             ),
             Self::NoMail(kind) => write!(
                 f,
-                "this is {kind}, and the recipient gets it as a mail, which no program will show. {}, and seal that",
+                "this is {kind}, but the recipient gets it as a mail, which no mail program can display. {}, and \
+                 seal that",
                 match kind {
                     FileKind::Outlook => "Save the mail as .eml, or attach this file to a new one",
                     _ => "Attach it to a mail, save the mail as .eml",
                 }
             ),
             Self::Utf16 => f.write_str(
-                "the mail is saved in UTF-16, and most programs will not show it to the recipient. Save it as .eml anew, or \
-                 convert it to UTF-8, and seal that",
+                "the mail is saved in UTF-16, and most programs will not show it to the recipient. Save it as \
+                 .eml again, or convert it to UTF-8, and seal that",
             ),
             Self::Several { mails } => write!(
                 f,
-                "the file has {mails} mails, as a whole folder, and the recipient will read them all. Save the one that is \
-                 meant, and seal that"
+                "the file contains {mails} mails, like a whole mailbox, and the recipient will read them all. \
+                 Save the one that you mean, and seal that"
             ),
             Self::ToOthers { from, to, recipient } => write!(
                 f,
@@ -95,8 +97,9 @@ impl fmt::Display for Warning {
             ),
             Self::Long { length } => write!(
                 f,
-                "the sealed mail has {} MB. Many mail systems take no more than 25 MB, some 20 MB. If it comes back, send \
-                 large attachments in several mails, or hand over the sealed part by another way than mail",
+                "the sealed mail has {} MB. Many mail systems accept no more than 25 MB, some 20 MB. If it \
+                 bounces, send large attachments in several mails, or transfer the sealed part by other means \
+                 than mail",
                 length.div_ceil(1_000_000)
             ),
         }
@@ -134,7 +137,7 @@ impl fmt::Display for FileKind {
             Self::Outlook => "a file of Outlook (.msg) or of an old Office program",
             Self::Pdf => "a PDF file",
             Self::Zip => "a ZIP archive or an Office document",
-            Self::Other => "no mail, since it has no header such as From: and Subject:",
+            Self::Other => "not a mail, since it has no header such as From: and Subject:",
         })
     }
 }

@@ -6,35 +6,38 @@ use fairpost_proto::chain::Error;
 pub(super) fn for_problem(problem: &Error) -> &'static str {
     match problem {
         forbidden if forbidden.is_forbidden() => {
-            "Your authority may not certify this: ask it whom it may certify, or have another authority certify you"
+            "Your CA is not allowed to certify this address: ask it which addresses it may certify, or use \
+             another CA"
         }
         Error::NoAnchor { .. } => {
-            "If the issuer is an authority between yours and one that the cluster names, ask your authority for its certificate, \
-             and install it as well; else have an authority certify you that the cluster names"
+            "If the issuer is an intermediate CA below one that the cluster trusts, ask your CA for the \
+             intermediate certificate, and install it as well; otherwise get a certificate from a CA that the \
+             cluster trusts"
         }
         Error::Expired { place: 0, .. } => {
-            "Send your authority the request of `fairpost identity request`, and install the next certificate"
+            "Send your CA the request from `fairpost identity request`, and install the renewed certificate"
         }
         Error::NotYetValid { .. } | Error::AnchorNotYetValid { .. } => {
             "Wait until then, or set this machine's clock if it is wrong"
         }
-        Error::Expired { .. } => "Ask your authority for its present certificate, and install that as well",
+        Error::Expired { .. } => "Ask your CA for its current certificate, and install that as well",
         Error::AnchorExpired { .. } => {
-            "Ask the cluster's operators: the authority that they name needs a new certificate there"
+            "Ask the cluster's operators: their copy of the CA's certificate must be renewed"
         }
         Error::Aside { .. } => {
-            "Install your certificates again with --cluster: then only those are kept that this cluster needs"
+            "Install your certificates again with --cluster, which keeps only those that this cluster needs"
         }
         Error::Path { .. } => {
-            "Install the certificates again from where they came: one of them is damaged, or of another authority with this name"
+            "Install the certificates again from their source: one of them is damaged, or from another CA with \
+             the same name"
         }
         Error::Address { .. } => {
-            "Ask your authority for a certificate with exactly this address, or make an identity for the other one"
+            "Ask your CA for a certificate with exactly this address, or make an identity for the other one"
         }
         Error::KeyUsage { .. } | Error::Purpose { .. } => {
-            "Ask your authority for a certificate for signed mail (S/MIME), with the uses that the request of `fairpost identity \
-             request` names"
+            "Ask your CA for a certificate for signed mail (S/MIME), with the key usages in the request from \
+             `fairpost identity request`"
         }
-        _ => "Ask your authority for another certificate, upon the request of `fairpost identity request`",
+        _ => "Ask your CA for another certificate, with the request from `fairpost identity request`",
     }
 }

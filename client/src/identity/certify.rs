@@ -18,8 +18,8 @@ use crate::certificates::{self, CertificateBundle};
 pub enum CertifyError {
     /// None of the certificates is for the identity's key.
     #[error(
-        "no certificate in it is for this identity's key {expected}{}. Send your authority the request of `fairpost identity \
-         request`, and install what comes back",
+        "no certificate in the file is for this identity's key {expected}{}. Send your CA the request from \
+         `fairpost identity request`, and install the certificate that it issues",
         found.as_ref().map(|key| format!(", but one for key {key}")).unwrap_or_default()
     )]
     ForeignKey {
@@ -30,8 +30,8 @@ pub enum CertifyError {
     },
     /// The certificate writes the address as no cluster takes it.
     #[error(
-        "the certificate is for {found:?}, and clusters compare addresses letter by letter, with domains in small letters: with it \
-         nobody can take part. Ask your authority for a certificate for {address:?}, written exactly so"
+        "the certificate is for {found:?}, which is unusable: clusters compare addresses exactly, with the domain \
+         in lower case. Ask your CA for a certificate for {address:?}, spelled exactly like that"
     )]
     Spelling {
         /// The address in the certificate.
@@ -41,9 +41,9 @@ pub enum CertifyError {
     },
     /// The certificate writes the address otherwise, and the one that the identity has is still good.
     #[error(
-        "the certificate is for {found:?}, and this identity is {address:?}: mail on its way to that needs the present \
-         certificate, which lasts until {not_after}. Ask your authority for a certificate for {address:?}, written exactly so, or \
-         install this one then"
+        "the certificate is for {found:?}, and this identity is {address:?}: pending mail to that address needs \
+         the current certificate, which is valid until {not_after}. Ask your CA for a certificate for \
+         {address:?}, spelled exactly like that, or install this one after that date"
     )]
     OtherSpelling {
         /// The address in the certificate.
@@ -54,7 +54,7 @@ pub enum CertifyError {
         not_after: Timestamp,
     },
     /// The certificate is not for this address, not valid now, or not for signing mail.
-    #[error("the certificate does not suit {address}: {source}. {}", advice::for_problem(source))]
+    #[error("the certificate is not valid for {address}: {source}. {}", advice::for_problem(source))]
     Unsuitable {
         /// The identity's address.
         address: Address,
@@ -63,8 +63,8 @@ pub enum CertifyError {
     },
     /// The certificate of the issuer is there, and shows that this one, or itself, is not as it was issued.
     #[error(
-        "the certificate is damaged, or {issuer:?} did not issue it: its signature does not hold ({source}). Save the \
-         certificates anew from where they came, or ask your authority for them again"
+        "the certificate is damaged, or {issuer:?} did not issue it: its signature does not verify ({source}). \
+         Save the certificates again from their source, or ask your CA for them again"
     )]
     Damaged {
         /// Who is said to have issued it.
@@ -74,8 +74,8 @@ pub enum CertifyError {
     },
     /// No cluster can believe this authority.
     #[error(
-        "no cluster can believe a certificate that {issuer:?} has issued{}: ask for one of an authority that signs with Ed25519, \
-         with ECDSA on P-256 or P-384, or with RSA of 2048 bits or more",
+        "no cluster can trust a certificate that {issuer:?} has issued{}: ask for one from a CA that signs with \
+         Ed25519, with ECDSA on P-256 or P-384, or with RSA of 2048 bits or more",
         source.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default()
     )]
     Issuer {
@@ -85,7 +85,7 @@ pub enum CertifyError {
         source: Option<chain::Error>,
     },
     /// No authority of the cluster vouches for the certificate.
-    #[error("the cluster does not believe this certificate: {source}. {}", advice::for_problem(source))]
+    #[error("the cluster does not trust this certificate: {source}. {}", advice::for_problem(source))]
     NotBelieved {
         /// Why not.
         source: chain::Error,

@@ -16,21 +16,21 @@ const MAX_BYTES: u64 = 64 * 1024;
 const MISTAKEN: [(&str, &str); 4] = [
     (
         "-----BEGIN FAIRPOST CARD-----",
-        "this is a card, and no identity: others need it to write to its owner. Your identity is the secret file that `fairpost \
-         identity new` made",
+        "this is a card, not an identity: others need it to write to its owner. Your identity is the secret file \
+         that `fairpost identity new` made",
     ),
     (
         "-----BEGIN FAIRPOST CLUSTER TRUST-----",
-        "this is a cluster's trust file, and no identity: give it with --cluster",
+        "this is a cluster's trust file, not an identity: give it with --cluster",
     ),
     (
         "-----BEGIN CERTIFICATE REQUEST-----",
-        "this is a certificate request, and no identity: your authority needs it. Your identity is the secret file that `fairpost \
-         identity new` made",
+        "this is a certificate request, not an identity: your CA needs it. Your identity is the secret file that \
+         `fairpost identity new` made",
     ),
     (
         "-----BEGIN CERTIFICATE-----",
-        "this is a certificate, and no identity: put it into yours with `fairpost identity install`",
+        "this is a certificate, not an identity: add it to your identity with `fairpost identity install`",
     ),
 ];
 

@@ -50,8 +50,8 @@ impl Identity {
         let Some(chain) = &self.chain else {
             let problem = Problem {
                 found: "it has no certificate yet".to_owned(),
-                advice: "Send an authority the request of `fairpost identity request`, and install what comes back with `fairpost \
-                         identity install`"
+                advice: "Send a CA the request from `fairpost identity request`, and install the certificate with \
+                         `fairpost identity install`"
                     .to_owned(),
             };
             let believed = cluster.map(|_| false);

@@ -80,7 +80,8 @@ pub enum Error {
     Io(#[from] io::Error),
     /// The text given for the Message-ID is not one.
     #[error(
-        "{found:?} is no Message-ID: expected left@right, at most 250 visible ASCII characters, no brackets"
+        "{found:?} is not a valid Message-ID: expected left@right, at most 250 visible ASCII characters, no \
+         brackets"
     )]
     MessageId {
         /// What was given, shortened.
@@ -93,13 +94,15 @@ pub enum Error {
         found: Timestamp,
     },
     /// Mails are forwarded within each other too often.
-    #[error("the mail is forwarded in more than {limit} levels: save the innermost attachment and open that")]
+    #[error(
+        "the mail is forwarded more than {limit} levels deep: save the innermost attachment and open that"
+    )]
     ForwardedTooDeep {
         /// [`MAX_FORWARDED`].
         limit: usize,
     },
     /// Multiparts lie within each other too deeply.
-    #[error("the mail has more than {limit} multiparts within each other")]
+    #[error("the mail has more than {limit} nested multiparts")]
     NestedTooDeep {
         /// [`MAX_NESTED`].
         limit: usize,
@@ -119,14 +122,14 @@ pub enum Error {
         limit: usize,
     },
     /// Nothing in the mail looks like a sealed part.
-    #[error("found no sealed part, which is mostly called message{EXTENSION}, only {seen}")]
+    #[error("found no sealed part (usually an attachment called message{EXTENSION}), only {seen}")]
     NoSealedPart {
         /// The media types that the mail has, in their order, and whether there are more; or what else was given, and what to do
         /// with it.
         seen: String,
     },
     /// Several parts have equal claims, and are not the same.
-    #[error("the mail has {count} different sealed parts: save the one that is meant and open that")]
+    #[error("the mail has {count} different sealed parts: save the one that you mean and open that")]
     MoreThanOne {
         /// How many.
         count: u64,

@@ -42,13 +42,13 @@ pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<Stam
     };
     let checked = check(token, message).map_err(|cause| wrong(&cause))?;
     if checked.nonce != Some(nonce.as_slice()) {
-        return Err(wrong("it answers another request"));
+        return Err(wrong("the response is for another request"));
     }
     let now = crate::now();
     if !(asked.seconds().saturating_sub(MAX_SKEW)..=now.seconds() + MAX_SKEW)
         .contains(&checked.time.seconds())
     {
-        return Err(wrong(&format!("it says {}, and this machine's clock says {now}", checked.time)));
+        return Err(wrong(&format!("its time is {}, but this machine's clock says {now}", checked.time)));
     }
     let certificates = checked.signed.certificates.iter().map(|der| der.to_vec()).collect();
     Ok(Stamp { token: token.to_vec(), time: checked.time, certificates })
@@ -70,7 +70,7 @@ pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<VerifiedTimes
     let hash =
         imprint.next().and_then(cms::digest_algorithm).ok_or_else(|| VerifyError::Unsupported.to_string())?;
     if imprint.next().is_none_or(|found| found.content != digest(hash, message).as_ref()) {
-        return Err("it is for other data".to_owned());
+        return Err("the time stamp is for other data".to_owned());
     }
     let time = fields.nth(1).and_then(der::time).ok_or_else(malformed)?;
     let authority = x509::parse(signed.signer).ok_or_else(malformed)?;

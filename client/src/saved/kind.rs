@@ -100,7 +100,7 @@ impl Kind {
             Self::Proof => "a proof",
             Self::Sealed => "the sealed part of a mail",
             Self::OutlookMail => {
-                "an Outlook .msg file, which Outlook alone can read: save the attachment from there, and give that"
+                "an Outlook .msg file, which only Outlook can read: save the attachment from there, and give that"
             }
             Self::Zip => "a zip archive: unpack it, and give what was in it",
             Self::Opening => "the opening of a mail",

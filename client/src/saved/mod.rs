@@ -41,7 +41,10 @@ pub enum Error {
     #[error(transparent)]
     Mail(mail::Error),
     /// It is longer than any that is read.
-    #[error("it is longer than {limit} bytes: save the attachment that is meant, or only the mail's text")]
+    #[error(
+        "the file is larger than {limit} bytes: save only the attachment that you mean, or only the mail's \
+             text"
+    )]
     TooLong {
         /// [`MAX_MAIL`], or [`MAX_PIECE`] for what is no mail.
         limit: u64,

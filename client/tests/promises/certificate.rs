@@ -214,7 +214,7 @@ fn verify_judges_it_as_proof_and_mail() {
                         found.split_once(if form == "json" { "\"seal\": " } else { "\nSeal " }).unwrap();
                     assert!(seal.contains("none"), "{seal}");
                     assert_eq!(expected.trim_end_matches("\"seal\": null\n}\n"), proof);
-                    assert!(told.contains("What is printed on its page is not looked at"), "{told}");
+                    assert!(told.contains("The printed page is ignored"), "{told}");
                 }
             }
         }
@@ -328,7 +328,7 @@ fn it_holds_in_the_mail_that_brought_it() {
     }
     let alone = format!("{header}{}--b--\r\n", part("bill.pdf", &other));
     let (code, told) = case.judge_as(alone.as_bytes());
-    assert!(code == Some(4) && told.contains("this PDF has no certificate inside"), "{told}");
+    assert!(code == Some(4) && told.contains("this PDF has no embedded proof"), "{told}");
 }
 
 #[test]
@@ -342,10 +342,10 @@ fn verify_says_what_is_wrong_with_a_pdf() {
     two.add_object(dictionary! { "Type" => "Filespec", "EF" => dictionary! { "F" => file } });
     let half = pdf.len() / 2;
     for (pdf, code, expected) in [
-        (printed(&pdf), 4, "this PDF has no certificate inside"),
+        (printed(&pdf), 4, "this PDF has no embedded proof"),
         (encrypted(&pdf, "secret"), 4, "protected with a password"),
         (pdf.get(..half).unwrap().to_vec(), 4, "damaged, or its end is missing"),
-        (two.bytes(), 1, "there are 2 certificates in it"),
+        (two.bytes(), 1, "the file contains 2 certificates"),
     ] {
         let (found, told) = case.judge(&pdf);
         assert!(found == Some(code) && told.contains(expected), "{found:?}: {told}");

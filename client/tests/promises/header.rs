@@ -65,7 +65,7 @@ async fn what_takes_the_content_says_so() {
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
     let mut pending = restored(&sealed(&world, Protocol::Cmp2));
-    let says = |error: String| assert!(error.contains("it takes the whole sealed mail"), "{error}");
+    let says = |error: String| assert!(error.contains("requires the whole sealed mail"), "{error}");
     says(client.open(&world.recipient, &mut pending).await.unwrap_err().to_string());
     says(client.redeem(&world.recipient, &pending).await.unwrap_err().to_string());
     says(pending.part().unwrap_err().to_string());

@@ -232,14 +232,14 @@ fn a_missing_intermediate_is_named_and_added_later() {
 
     // Without a cluster nobody can say whether it lacks anything.
     let message = said(0, path, &[], "identity install anna.id anna.crt");
-    assert!(message.contains("\"CN=People\"") && message.contains("not there"), "{message}");
+    assert!(message.contains("\"CN=People\"") && message.contains("is missing"), "{message}");
     let message = said(1, path, &[], "identity install --cluster cluster.trust anna.id anna.crt");
     assert!(message.contains("\"CN=People\"") && message.contains("install it as well"), "{message}");
     let message =
         said(0, path, &[("FAIRPOST_CLUSTER", "cluster.trust")], "identity install anna.id anna.crt");
-    assert!(message.contains("does not believe"), "{message}");
+    assert!(message.contains("does not trust"), "{message}");
     let message = said(0, path, &[("FAIRPOST_CLUSTER", "cluster.trust")], "identity card anna.id");
-    assert!(message.contains("will not believe"), "{message}");
+    assert!(message.contains("will not trust"), "{message}");
 
     said(4, path, &[], "identity check --cluster cluster.trust anna.id");
     said(0, path, &[], "identity install --cluster cluster.trust anna.id people.cer");
@@ -304,8 +304,8 @@ fn an_authority_for_other_domains_is_named() {
                 let refused = refused.to_string();
                 assert!(
                     !is_taken
-                        && refused.contains("bound to other names")
-                        && refused.contains("may not certify"),
+                        && refused.contains("name constraints exclude")
+                        && refused.contains("not allowed to certify"),
                     "{refused}"
                 );
             }

@@ -228,7 +228,7 @@ async fn nobody_there_is_another_error_than_no_quorum() {
     assert!(matches!(unavailable, Error::NoQuorum { .. }), "{unavailable:?}");
     assert!(matches!(hanging, Error::NoQuorum { .. }), "{hanging:?}");
     let Error::NotReached { failures } = impostor else { panic!("{impostor:?}") };
-    assert!(failures[0].message.contains("refused to talk"), "{failures:?}");
+    assert!(failures[0].message.contains("refused the connection"), "{failures:?}");
 }
 
 #[tokio::test]

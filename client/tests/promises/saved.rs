@@ -324,29 +324,29 @@ fn a_mistaken_file_is_called_by_its_name() {
         (
             1,
             "status --identity recipient.card --cluster cluster.trust sealed.eml",
-            "expected an identity, and this is a card",
+            "expected an identity, but this is a card",
         ),
         (
             1,
             "seal --identity sender.id --to cluster.trust --cluster cluster.trust mail.eml",
-            "expected a card, and this is a cluster's trust file",
+            "expected a card, but this is a cluster's trust file",
         ),
         (
             1,
             "status --identity sender.id --cluster proof sealed.eml",
-            "expected a cluster's trust file, and this is a proof",
+            "expected a cluster's trust file, but this is a proof",
         ),
         (
             1,
             "verify --cluster cluster.trust proof --mail mail.eml",
-            "this mail is not sealed. --mail takes the sealed one",
+            "this mail is not sealed. --mail requires the sealed mail",
         ),
         (
             4,
             "verify --cluster cluster.trust proof --mail other.eml",
-            "other.eml is another mail than the proof is about",
+            "other.eml is not the mail that the proof is about",
         ),
-        (4, "verify --cluster cluster.trust redirected", "damaged when it was redirected as a text"),
+        (4, "verify --cluster cluster.trust redirected", "damaged by being redirected as text"),
         (1, "show recipient.card", "only a card"),
     ] {
         let said = desk.says(code, line);

@@ -150,7 +150,7 @@ fn each_of_several_recipients_gets_a_mail() {
     // What was sealed before is not replaced.
     let again = desk.seal(CLEAN, &both);
     assert_eq!(again.status.code(), Some(1));
-    assert!(String::from_utf8(again.stderr).unwrap().contains("carol@example.org.eml is there already"));
+    assert!(String::from_utf8(again.stderr).unwrap().contains("carol@example.org.eml already exists"));
 }
 
 #[test]
@@ -198,11 +198,11 @@ fn nobody_gets_a_mail_if_one_fails() {
         (1, [&carol[..], &["--to", "stranger.card"], &to_folder].concat(), "stranger.card"),
         (1, [&carol[..], &["--to", "nobody.card"], &to_folder].concat(), "nobody.card"),
         (64, [&carol[..], &carol, &to_folder].concat(), "carol@example.org has two cards"),
-        (64, [&carol[..], &["--to", "recipient.card"]].concat(), "a folder that exists"),
+        (64, [&carol[..], &["--to", "recipient.card"]].concat(), "an existing directory"),
         (
             64,
             [&carol[..], &["--to", "recipient.card", "--output", "new.eml"]].concat(),
-            "a folder that exists",
+            "an existing directory",
         ),
         (64, ["--to", "-", "--to", "-", "--output", "sealed"].to_vec(), "standard input"),
     ] {

@@ -30,7 +30,7 @@ pub enum Action {
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     /// The member has joined, and does not know its one-time key any more.
-    #[error("this member joined attempt {attempt}, but what it kept for that is not there")]
+    #[error("this member joined attempt {attempt}, but its saved DKG state is missing")]
     Nothing {
         /// The attempt.
         attempt: u32,
@@ -45,7 +45,8 @@ pub enum MemberError {
     },
     /// The log has another message of this member than the one that it kept.
     #[error(
-        "the log has another {kind} of this member than what it kept: was its disk set back, or its identity copied?"
+        "this member's {kind} in the log differs from its saved DKG state: was its disk rolled back, or its \
+         identity key copied?"
     )]
     Other {
         /// Which message.

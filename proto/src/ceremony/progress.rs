@@ -74,12 +74,12 @@ impl fmt::Display for AttemptFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dealings { needed, left } => {
-                write!(f, "{left} dealings are left that can qualify, and it takes {needed}")
+                write!(f, "only {left} DKG dealings can still qualify, and {needed} are required")
             }
             Self::Members { kind, needed, left } => {
-                write!(f, "at most {left} members can give their {kind}, and it takes {needed}")
+                write!(f, "at most {left} members can send their {kind}, and {needed} are required")
             }
-            Self::Key(why) => write!(f, "the dealings make no key: {why}"),
+            Self::Key(why) => write!(f, "the DKG dealings do not yield a key: {why}"),
         }
     }
 }
@@ -158,12 +158,14 @@ impl fmt::Display for Offence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Equivocation { kind, .. } => write!(f, "signed two contradicting messages: {kind}"),
-            Self::WrongRow { .. } => f.write_str("opened a row that does not fit its own commitment"),
+            Self::WrongRow { .. } => {
+                f.write_str("opened a row that does not fit its own commitment (an invalid DKG share)")
+            }
             Self::WrongShare { .. } => f.write_str("gave a share of the genesis token that is none"),
             Self::WrongConstant { .. } => f.write_str("dealt something else than its share of the key"),
             Self::WrongNewShare { .. } => f.write_str("gave a proof of its new share that is none"),
             Self::OtherLog { kind, expected, found, .. } => {
-                write!(f, "gave a {kind} about {found}, where this log has {expected}")
+                write!(f, "sent a {kind} about {found}, where this log has {expected}")
             }
         }
     }

@@ -59,7 +59,7 @@ pub enum Refusal {
         attempt: u32,
     },
     /// The key is made.
-    #[error("the key is made, attempt {attempt} has finished")]
+    #[error("the key is made already: DKG attempt {attempt} has finished")]
     Finished {
         /// The attempt that made it.
         attempt: u32,
@@ -71,21 +71,22 @@ pub enum Refusal {
         attempt: u32,
     },
     /// The new shares are made.
-    #[error("the new shares are made, attempt {attempt} has finished")]
+    #[error("the new shares are made already: resharing attempt {attempt} has finished")]
     SharesMade {
         /// The attempt that made them.
         attempt: u32,
     },
     /// Whoever let a resharing begin is not asked.
     #[error(
-        "{found} can't let the resharing begin: that is for the cluster's operators, or where it has none, its members"
+        "{found} can't let the resharing begin: only the cluster's operators may, or its members if it has no \
+         operators"
     )]
     Beginner {
         /// Who signed.
         found: KeyId,
     },
     /// Too few take part that should have an old share.
-    #[error("{found} participants were members before, and it takes the shares of {needed}")]
+    #[error("only {found} participants were members before, and resharing requires the shares of {needed}")]
     TooFewDealers {
         /// As many as old shares make a token.
         needed: usize,
@@ -115,7 +116,7 @@ pub enum Refusal {
         found: u16,
     },
     /// Too few take part.
-    #[error("{found} members take part, and it takes {needed}")]
+    #[error("{found} members take part, and it takes {needed} to generate the key")]
     TooFew {
         /// q + f.
         needed: usize,
@@ -141,7 +142,7 @@ pub enum Refusal {
         step: Step,
     },
     /// There are as many dealings as there have to be.
-    #[error("the dealing of {member} comes too late: there are {dealings}, which is all")]
+    #[error("the DKG dealing of {member} comes too late: all {dealings} dealings have arrived")]
     Late {
         /// Its author.
         member: String,
@@ -157,7 +158,7 @@ pub enum Refusal {
         member: String,
     },
     /// The dealing is for another number of shares.
-    #[error("the dealing of {member} is for tokens of {found} shares, and it takes {expected}")]
+    #[error("the DKG dealing of {member} is for tokens of {found} shares, expected {expected}")]
     Threshold {
         /// Its author.
         member: String,
@@ -196,7 +197,8 @@ pub enum Refusal {
     },
     /// Nobody may ask for this row.
     #[error(
-        "{member} opens the row of member {reader}, who is not among the {answered} whose complaint is to be answered"
+        "{member} opens the row of member {reader}, who is not among the {answered} whose DKG complaints must be \
+         answered"
     )]
     NotAsked {
         /// The author.
@@ -207,7 +209,7 @@ pub enum Refusal {
         reader: u16,
     },
     /// A member signs a set of which it has not all rows.
-    #[error("{member} signs the set without its row of the dealing by {dealer}")]
+    #[error("{member} signs the qualified set without having its row of the DKG dealing by {dealer}")]
     Unresolved {
         /// The author.
         member: String,

@@ -158,7 +158,10 @@ pub enum NewSharesError {
         found: u16,
     },
     /// Too few have shown that their shares work.
-    #[error("{found} members have shown that their new shares work, and it takes {expected}")]
+    #[error(
+        "{found} members have shown that their new shares work, and it takes {expected} to finish the \
+             resharing"
+    )]
     TooFew {
         /// q + f.
         expected: usize,

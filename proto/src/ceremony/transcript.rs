@@ -93,7 +93,7 @@ pub enum Error {
     #[error("transcript: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is larger than any that is read.
-    #[error("the transcript has {found} bytes, at most {expected} are read", expected = Transcript::MAX_BYTES)]
+    #[error("the transcript has {found} bytes, the limit is {expected}", expected = Transcript::MAX_BYTES)]
     TooLarge {
         /// Its size.
         found: usize,
@@ -127,7 +127,7 @@ pub enum Error {
         source: Refusal,
     },
     /// It ends before the ceremony did.
-    #[error("the transcript ends before the token over the genesis is there")]
+    #[error("the transcript ends before the token over the genesis is complete")]
     Unfinished,
     /// It ends before the resharing did.
     #[error("the transcript ends before enough members have shown that their new shares work")]

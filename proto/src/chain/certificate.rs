@@ -164,11 +164,11 @@ fn check_extensions(fields: &Fields<'_>, place: usize) -> Result<(), Error> {
 fn validity(content: &[u8]) -> Result<(Timestamp, Timestamp), der::Error> {
     let times = der::Reader::new(content).all()?;
     let read = |value: &der::Value<'_>| {
-        Time::from_der(value.whole).map(time).map_err(|_| der::Error::Value("a time is none"))
+        Time::from_der(value.whole).map(time).map_err(|_| der::Error::Value("a time value is invalid"))
     };
     match times.as_slice() {
         [begin, end] => Ok((read(begin)?, read(end)?)),
-        _ => Err(der::Error::Value("its validity is not two times")),
+        _ => Err(der::Error::Value("its validity period does not consist of two times")),
     }
 }
 

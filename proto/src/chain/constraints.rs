@@ -58,7 +58,7 @@ fn names_in(trees: Option<Value<'_>>) -> Result<Vec<Value<'_>>, der::Error> {
     // The least and greatest distance have no use in certificates.
     let names = trees.into_iter().map(|tree| match sequence(tree.whole)?.all()?.as_slice() {
         [name] => Ok(*name),
-        _ => Err(der::Error::Value("a constraint has a distance")),
+        _ => Err(der::Error::Value("a name constraint has an unsupported minimum or maximum")),
     });
     names.collect()
 }

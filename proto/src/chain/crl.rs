@@ -45,10 +45,10 @@ pub enum CrlError {
         found: String,
     },
     /// The authority has not signed it.
-    #[error("the revocation list is not signed by the authority that issued the certificate")]
+    #[error("the revocation list is not signed by the CA that issued the certificate")]
     Signature,
     /// Its key is not for that.
-    #[error("the authority's certificate does not allow it to sign revocation lists (cRLSign)")]
+    #[error("the CA's certificate does not allow it to sign revocation lists (cRLSign)")]
     KeyUsage,
     /// It must not be read by who does not know an extension.
     #[error("the revocation list has the critical extension {oid}, which is not known here")]
@@ -60,7 +60,7 @@ pub enum CrlError {
     #[error("the certificate is not in the revocation list")]
     Unlisted,
     /// The authority may take it back.
-    #[error("the certificate is only on hold, by the revocation list")]
+    #[error("the revocation list has the certificate only on hold")]
     Hold,
 }
 

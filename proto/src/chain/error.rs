@@ -238,7 +238,7 @@ impl Error {
 const fn explained(problem: &webpki::Error) -> &'static str {
     match problem {
         webpki::Error::NameConstraintViolation => {
-            ", which means that an authority is bound to other names than those in a certificate below it"
+            ", which means that a CA's name constraints exclude a name in a certificate below it"
         }
         _ => "",
     }

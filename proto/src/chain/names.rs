@@ -58,7 +58,7 @@ impl<'a> Attribute<'a> {
         let oid = parts.expect(OBJECT_IDENTIFIER)?.content;
         match parts.all()?.as_slice() {
             [value] => Ok(Self { oid, value: *value }),
-            _ => Err(Error::Value("an attribute has not one value")),
+            _ => Err(Error::Value("a name attribute does not have exactly one value")),
         }
     }
 

@@ -35,7 +35,7 @@ pub enum Problem {
     #[error("the token: {0}")]
     Token(#[from] threshold::Error),
     /// It is larger than any that is written.
-    #[error("the record has {found} bytes, at most {most} are read")]
+    #[error("the record has {found} bytes, the limit is {most}")]
     TooLarge {
         /// The limit.
         most: usize,
@@ -49,7 +49,7 @@ pub enum Problem {
         missing: u64,
     },
     /// Another record belongs here.
-    #[error("{found} comes, and {expected} belongs here")]
+    #[error("found {found} where {expected} was expected")]
     Order {
         /// What belongs here.
         expected: &'static str,
@@ -57,7 +57,7 @@ pub enum Problem {
         found: &'static str,
     },
     /// The votes of an entry do not stand in ascending order of their signers.
-    #[error("vote {place} of the entry does not come after the one before it")]
+    #[error("the entry's votes are not sorted: vote {place} does not come after the one before it")]
     Votes {
         /// Its place, from 0.
         place: usize,
@@ -71,13 +71,13 @@ pub enum Problem {
         found: usize,
     },
     /// Signed statements are either here or dropped.
-    #[error("the statements are {found}, expected either an NRO or when they were dropped")]
+    #[error("the statements are {found}, expected either an NRO or the time when they were dropped")]
     Statements {
         /// What came.
         found: &'static str,
     },
     /// The end counts other records than came.
-    #[error("the end counts {expected} records before it, and there are {found}")]
+    #[error("the end record counts {expected} records before it, but there are {found}")]
     Count {
         /// The end's.
         expected: u64,
@@ -93,6 +93,6 @@ pub enum Problem {
         found: Digest,
     },
     /// Something follows the end.
-    #[error("something follows the end")]
+    #[error("trailing data follows the end record")]
     Trailing,
 }

@@ -94,8 +94,10 @@ impl Verifier<'_> {
             if seen.token {
                 match token {
                     Some(other) if other != seen.verdict => {
-                        let problem =
-                            format!("it has a token for {other}, and one for {} as well", seen.verdict);
+                        let problem = format!(
+                            "the exchange has a token for {other}, and one for {} as well",
+                            seen.verdict
+                        );
                         self.wrong(Check::Once, mark, problem);
                     }
                     _ => token = Some(seen.verdict),

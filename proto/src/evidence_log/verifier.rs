@@ -73,17 +73,19 @@ impl<'t> Verifier<'t> {
         let view = trust.view_of(header.epoch).ok_or_else(|| {
             let newest = trust.view().epoch();
             format!(
-                "it is of epoch {}, and the trust file knows views up to epoch {newest}: get the newest trust file \
-                 with `fairpostctl change fetch`, or from an operator",
+                "the log is from epoch {}, and the trust file knows views up to epoch {newest}: get the newest \
+                 trust file with `fairpostctl change fetch`, or from an operator",
                 header.epoch
             )
         })?;
         let (expected, found) = (view.digest(), header.view);
         if expected != found {
-            return Err(format!("it is of view {found}, and the trusted one of that epoch is {expected}"));
+            return Err(format!(
+                "the log is from view {found}, and the trusted one of that epoch is {expected}"
+            ));
         }
         if view.member_by_name(&header.node).is_none() {
-            return Err(format!("it is of node {:?}, and the view has no such member", header.node));
+            return Err(format!("the log is from server {:?}, and the view has no such member", header.node));
         }
         let verified = Verified {
             log: header.log.clone(),
@@ -142,7 +144,7 @@ impl<'t> Verifier<'t> {
             seen.token = false;
         }
         let mark = Location { sequence: None, index: Some(index), exchange: Some(exchange) };
-        let problem = format!("expected the cluster's token for {verdict}, found one that is not");
+        let problem = format!("expected the cluster's token for {verdict}, found one that does not verify");
         self.verified.findings.add(Check::Token, mark, problem);
     }
 
@@ -163,7 +165,7 @@ impl<'t> Verifier<'t> {
         }
         let (last, time) = (self.verified.time, entry.time);
         if time < last {
-            let problem = format!("expected a time from {last} on, the last entry's, found {time}");
+            let problem = format!("expected a time no earlier than the last entry's, {last}, found {time}");
             self.wrong(Check::Order, mark, problem);
         }
         let mut hashes = Vec::with_capacity(entry.leaves.len());
@@ -271,7 +273,7 @@ impl<'t> Verifier<'t> {
         }
         let view = self.trust.view_of(epoch).ok_or_else(|| format!("no view has epoch {epoch}"))?;
         let (_, member) =
-            view.member_by_key(signer).ok_or_else(|| format!("it is no member in epoch {epoch}"))?;
+            view.member_by_key(signer).ok_or_else(|| format!("it is not a member in epoch {epoch}"))?;
         signed.verify(&member.identity).map_err(|error| error.to_string())?;
         Ok(member.name.clone())
     }
@@ -289,7 +291,7 @@ impl<'t> Verifier<'t> {
         let index = first.saturating_add(place as u64);
         let mark = Location { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
         if kept.index != index {
-            let problem = format!("expected what is kept of leaf {index}, found leaf {}", kept.index);
+            let problem = format!("expected the record of leaf {index}, found leaf {}", kept.index);
             self.wrong(Check::Order, mark, problem);
         }
         if leaf.round > Round::FIRST {
@@ -326,9 +328,9 @@ impl<'t> Verifier<'t> {
             let due = leaf.time.plus(self.view.parameters().retention);
             return match kept.dropped {
                 Some(when) if when >= due => Ok(()),
-                found => {
-                    Err(format!("expected them to be kept until {due}, found them dropped at {found:?}"))
-                }
+                found => Err(format!(
+                    "the signed statements must be kept until {due}, but were dropped at {found:?}"
+                )),
             };
         };
         self.verified.counts.nros += 1;
@@ -374,7 +376,8 @@ impl<'t> Verifier<'t> {
         let header = &self.verified.header;
         if (header.until, header.size) != (sequence, size) {
             let problem = format!(
-                "the header says that it goes to entry {} and size {}, found the end at entry {sequence} and size {size}",
+                "the header says that it goes to entry {} and size {}, but found the end at entry {sequence} and \
+                 size {size}",
                 header.until, header.size
             );
             self.wrong(Check::End, Location::default(), problem);
@@ -390,7 +393,8 @@ impl<'t> Verifier<'t> {
             && when > now.plus(self.view.parameters().skew)
         {
             let problem = format!(
-                "expected them to be kept still, found them dropped at {when}, and it is only {now} by this machine's clock"
+                "the signed statements are said to be dropped at {when}, which is in the future: this machine's \
+                 clock says {now}"
             );
             self.wrong(Check::Statements, mark, problem);
         }

@@ -127,7 +127,7 @@ pub enum Error {
         found: String,
     },
     /// There is a second stanza.
-    #[error("the age header has a second stanza, {found:?}: there may be but one")]
+    #[error("the age header has a second stanza, {found:?}: only one is allowed")]
     SecondStanza {
         /// Its line.
         found: String,
@@ -176,7 +176,7 @@ pub enum Error {
     #[error(transparent)]
     Lock(#[from] lock::Error),
     /// In CMP2 the lock lies in the parties' copies only.
-    #[error("in CMP2 the lock does not lie open: it takes the recipient's or the sender's sealing key")]
+    #[error("in CMP2 the lock is encrypted: reading it requires the recipient's or the sender's sealing key")]
     NotInTheOpen,
     /// Neither copy opens with this key for this exchange.
     #[error("neither copy of the lock opens with sealing key {key} for exchange {exchange}")]

@@ -126,7 +126,7 @@ pub enum Error {
         index: u16,
     },
     /// New shares come from just as many dealings as old shares make a token.
-    #[error("new shares take {needed} dealings of old ones, and there are {got}")]
+    #[error("new shares require {needed} dealings of old shares, and there are only {got}")]
     Dealings {
         /// The old threshold.
         needed: usize,

@@ -219,7 +219,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 (kept.nro, kept.evidence, kept.dropped) = (None, None, Some(after(4000)));
             }),
             Check::Statements,
-            "expected them to be kept until",
+            "must be kept until",
         ),
         (
             "token of another",
@@ -412,11 +412,11 @@ fn a_damaged_file_has_no_end() {
         assert!(end(&bytes).is_err(), "byte {place} was changed");
     }
     let trailing = end(&[&whole[..], b"x"].concat()).unwrap_err();
-    assert!(trailing.contains("something follows the end"), "{trailing}");
+    assert!(trailing.contains("trailing data follows the end record"), "{trailing}");
     let cut = end(&whole[..whole.len() - 1]).unwrap_err();
     assert!(cut.contains("1 bytes are missing") && cut.contains("in record 4"), "{cut}");
     let count = end(&file_ending(&book.records, |end| end.records = 9)).unwrap_err();
-    assert!(count.contains("the end counts 9 records before it, and there are 3"), "{count}");
+    assert!(count.contains("the end record counts 9 records before it, but there are 3"), "{count}");
 }
 
 #[test]
@@ -443,11 +443,11 @@ fn records_stand_in_their_order() {
         let picked: Vec<Record> = order.iter().map(|place| records[*place].clone()).collect();
         file(&picked).unwrap_err()
     };
-    assert!(refused(&[1]).contains("an entry comes, and the header belongs here"));
-    assert!(refused(&[0, 0]).contains("a header comes, and an entry or the end belongs here"));
-    assert!(refused(&[0, 1, 6]).contains("an entry comes, and what is kept of a leaf belongs here"));
+    assert!(refused(&[1]).contains("found an entry where the header was expected"));
+    assert!(refused(&[0, 0]).contains("found a header where an entry or the end was expected"));
+    assert!(refused(&[0, 1, 6]).contains("found an entry where what is kept of a leaf was expected"));
     assert!(refused(&[0, 6, 2]).contains("what is kept of a leaf comes"));
-    assert!(refused(&[0, 1, 2]).contains("the end comes, and what is kept of a leaf belongs here"));
+    assert!(refused(&[0, 1, 2]).contains("found the end where what is kept of a leaf was expected"));
 }
 
 #[test]

@@ -32,9 +32,10 @@ pub(super) struct Batch {
 /// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of his own, which names
 /// none of the others. If one would be refused, none is sent.
 #[utoipa::path(post, path = "/v1/batches", operation_id = "send_batch", tag = "Mails",
-    params(("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours. After a 5xx, they send only the mails that are missing.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \
+        returns the first response for 24 hours. After a 5xx, a retry sends only the mails that are missing.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
     request_body = Object,
-    responses((status = 201, description = "All are sealed and stored.", body = Batch)))]
+    responses((status = 201, description = "All mails are sealed and stored.", body = Batch)))]
 pub(super) async fn send(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,

@@ -42,8 +42,7 @@ pub(super) async fn receive(
     limit: u64,
 ) -> Result<SpooledBody, Problem> {
     let too_large = || {
-        let detail =
-            format!("At most {limit} bytes are taken. Leave out attachments, or send a link to them.");
+        let detail = format!("The limit is {limit} bytes. Leave out attachments, or send a link to them.");
         Problem::new(Code::TooLarge, detail)
     };
     let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
@@ -56,8 +55,12 @@ pub(super) async fn receive(
     let mut spool = Spool::new().map_err(Problem::internal)?;
     let (mut stream, mut length) = (body.into_data_stream(), 0_u64);
     while let Some(chunk) = stream.next().await {
-        let broken =
-            |_| Problem::new(Code::InvalidRequest, "The connection ended within the request: send it again.");
+        let broken = |_| {
+            Problem::new(
+                Code::InvalidRequest,
+                "The connection closed in the middle of the request. Send it again.",
+            )
+        };
         let chunk = chunk.map_err(broken)?;
         length += chunk.len() as u64;
         if length > limit {
@@ -122,12 +125,13 @@ fn named(error: serde_path_to_error::Error<serde_json::Error>) -> Problem {
         .join(".");
     let mut problem = unreadable(error.inner());
     if field == "to" && text.starts_with("invalid type: sequence") {
-        problem.detail = "`to` is one address here. `POST /v1/batches` takes a list.".to_owned();
+        problem.detail = "`to` must be a single address here. Use `POST /v1/batches` for a list.".to_owned();
     }
     Problem { field: Some(field).filter(|field| !field.is_empty() && error.inner().is_data()), ..problem }
 }
 
 fn unreadable(error: &serde_json::Error) -> Problem {
-    let detail = format!("The JSON can't be read: {error}. /v1/openapi.json has all fields, with examples.");
+    let detail =
+        format!("The JSON can't be parsed: {error}. /v1/openapi.json lists all fields, with examples.");
     Problem::new(Code::InvalidRequest, detail)
 }

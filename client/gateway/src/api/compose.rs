@@ -193,7 +193,7 @@ fn body(
 ) -> Result<MimePart<'static>, Problem> {
     if attachments.len() > MOST_ATTACHMENTS {
         let detail = format!(
-            "{} attachments; at most {MOST_ATTACHMENTS} are taken: pack them into one file.",
+            "{} attachments; the limit is {MOST_ATTACHMENTS}: pack them into one archive.",
             attachments.len()
         );
         return Err(Problem::field("attachments", detail));
@@ -231,7 +231,7 @@ impl Attachment {
         }
         let media_type = self.media_type.unwrap_or_else(|| "application/octet-stream".to_owned());
         if !is_media_type(&media_type) {
-            let detail = format!("{media_type:?} is no media type of a file, such as application/pdf.");
+            let detail = format!("{media_type:?} is not a media type for a file, such as application/pdf.");
             return Err(Problem::field(field("type"), detail));
         }
         // A mail in a mail may not be in base64 (RFC 2046 §5.2.1): mail programs know it by its name as well.
@@ -239,7 +239,7 @@ impl Attachment {
         let media_type = if is_mail { "application/octet-stream".to_owned() } else { media_type };
         let bytes = decode(&self.content).map_err(|found| {
             let detail = format!(
-                "This is no base64: {}. Encode the file's bytes, as `base64 FILE` does.",
+                "This is not valid base64: {}. Encode the file's bytes, as `base64 FILE` does.",
                 found.trim_end_matches('.')
             );
             Problem::field(field("content"), detail)
@@ -280,12 +280,11 @@ fn expect_line(field: &str, text: &str) -> Result<(), Problem> {
     if text.len() > LONGEST_TEXT {
         return Err(Problem::field(
             field,
-            format!("It has {} bytes; at most {LONGEST_TEXT} are taken.", text.len()),
+            format!("It has {} bytes; the limit is {LONGEST_TEXT}.", text.len()),
         ));
     }
     if text.chars().any(char::is_control) {
-        let detail =
-            "It has a line break or another control character: take it out. It has to be a single line.";
+        let detail = "It must be a single line: remove the line break or other control character.";
         return Err(Problem::field(field, detail));
     }
     Ok(())

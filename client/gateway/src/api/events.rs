@@ -40,8 +40,8 @@ struct Filter {
     params(
         ("type" = Option<String>, Query, description = "Only events of this type.", example = "mail.accepted"),
         ("mail" = Option<String>, Query, description = "Only events of this mail.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"),
-        ("limit" = Option<u32>, Query, description = "How many at most: 1 to 100, else 20.", minimum = 1, maximum = 100, example = 50),
-        ("cursor" = Option<String>, Query, description = "`next` of the answer before.", example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_sent"),
+        ("limit" = Option<u32>, Query, description = "Page size: 1 to 100; the default is 20.", minimum = 1, maximum = 100, example = 50),
+        ("cursor" = Option<String>, Query, description = "The value of `next` in the previous response.", example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_sent"),
     ),
     responses((status = 200, description = "The events.", body = EventList)))]
 pub(super) async fn list(
@@ -54,7 +54,7 @@ pub(super) async fn list(
         let stage =
             kind.strip_prefix("mail.").and_then(Stage::from_name).filter(|stage| *stage != Stage::Sealed);
         stage.ok_or_else(|| {
-            Problem::field("type", format!("{kind:?} is none of {}.", Event::kinds().join(", ")))
+            Problem::field("type", format!("{kind:?} is not one of {}.", Event::kinds().join(", ")))
         })
     });
     let (store, page) = (&api.gateway.store, Page::read(filter.limit, filter.cursor)?);
@@ -77,7 +77,7 @@ pub(super) async fn list(
         ("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a"),
         ("event" = String, Path, description = "The event's id.", example = "evt_5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_accepted"),
     ),
-    responses((status = 202, description = "It is on its way.", body = Event)))]
+    responses((status = 202, description = "The event is queued for delivery.", body = Event)))]
 pub(super) async fn resend(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -87,7 +87,7 @@ pub(super) async fn resend(
     if endpoint.disabled.is_some() {
         return Err(Problem::field(
             "id",
-            format!("The endpoint is switched off: `POST /v1/webhooks/{id}/enable` first."),
+            format!("The endpoint is disabled: call `POST /v1/webhooks/{id}/enable` first."),
         ));
     }
     let unknown = || {

@@ -120,8 +120,8 @@ pub(super) async fn opening(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
-    let detail = "The opening is not kept. It goes to the sender with the first notification; your provider can \
-                  keep your domain's.";
+    let detail = "The opening (the plaintext with its salt) is no longer stored. It goes to the sender with the \
+                  first notification; your provider can retain it for your domain.";
     let opening =
         stored(&api, &mail.opening_file()).await?.ok_or_else(|| Problem::new(Code::NotFound, detail))?;
     download(&mail, opening, "application/octet-stream", "opening")
@@ -144,19 +144,25 @@ async fn stored(api: &Shared, name: &str) -> Result<Option<Content>, Problem> {
 fn not_ready(mail: &Mail) -> Problem {
     let detail = if mail.stage.is_end() {
         format!(
-            "The mail is {}, and this file is not kept any more, or comes within a minute.",
+            "The mail is {}. This file is either no longer stored, or will be ready within a minute.",
             mail.stage.name()
         )
     } else {
-        format!("The mail is {}. The file comes with its end: wait for the webhook.", mail.stage.name())
+        format!(
+            "The mail is {}. The file is created when the mail has a verdict: wait for the webhook.",
+            mail.stage.name()
+        )
     };
     Problem::new(Code::NotReady, detail).retry_after(60)
 }
 
 fn delayed(error: anyhow::Error) -> Problem {
-    tracing::warn!("a certificate is delayed: {error:#}");
-    Problem::new(Code::NotReady, "The certificate can't be written or sealed just now. Nothing is lost.")
-        .retry_after(60)
+    tracing::warn!("cannot create a delivery certificate now: {error:#}");
+    Problem::new(
+        Code::NotReady,
+        "The delivery certificate can't be created or sealed right now. Nothing is lost: try again later.",
+    )
+    .retry_after(60)
 }
 
 fn download(mail: &Mail, file: Content, media_type: &str, extension: &str) -> Result<Response, Problem> {

@@ -120,7 +120,7 @@ fn name(owner: &Owner, key: &HeaderValue) -> Result<String, Problem> {
         Ok(key) if (1..=LONGEST).contains(&key.len()) => Ok(format!("{owner} {key}")),
         _ => {
             let detail = format!(
-                "Idempotency-Key has 1 to {LONGEST} characters of ASCII; a new UUID for each new request is best."
+                "Idempotency-Key must have 1 to {LONGEST} ASCII characters; use a new UUID for each new request."
             );
             Err(Problem {
                 field: Some("Idempotency-Key".to_owned()),
@@ -147,15 +147,14 @@ async fn begin(gateway: &Gateway, name: &str, request: &str, now: Timestamp) -> 
     }
     let under_way = |until: Timestamp| {
         let wait = until.millis().saturating_sub(now.millis()).div_ceil(1000).clamp(1, 5);
-        let detail = "The first request with this Idempotency-Key has no answer yet. Ask again with the same key, as \
-                      Retry-After says.";
+        let detail = "The first request with this Idempotency-Key is still in progress. Retry with the same key, \
+                      as Retry-After says.";
         Problem::new(Code::RequestUnderWay, detail).retry_after(wait)
     };
     // It was refused just now, and is gone.
     let Some(stored) = store.request(name).await? else { return Err(under_way(now)) };
     if stored.digest != request {
-        let detail =
-            "This Idempotency-Key was used for another request. Take a new one for each new request.";
+        let detail = "This Idempotency-Key was used for another request. Use a new one for each new request.";
         return Err(Problem::new(Code::IdempotencyKeyReused, detail));
     }
     if let Some(answer) = stored.answer {

@@ -40,13 +40,13 @@ pub async fn add(
     };
     ensure!(
         config.customers.iter().any(|customer| customer.eq_ignore_ascii_case(own_domain)),
-        "{own_domain} is none of the domains whose people send through this gateway; they stand in the \
-         configuration as \
-         `customers`"
+        "{own_domain} is not a customer domain of this gateway: see `customers` in the configuration"
     );
     let name = name.trim().to_owned();
     if name.is_empty() || name.len() > LONGEST_NAME || name.chars().any(char::is_control) {
-        bail!("a key's name has 1 to {LONGEST_NAME} characters on one line: say what the key is for");
+        bail!(
+            "the name of an API key must be one line of 1 to {LONGEST_NAME} characters: say what the key is for"
+        );
     }
     let [mut id, mut secret] = [[0; 24]; 2];
     OsRng.fill_bytes(&mut id);

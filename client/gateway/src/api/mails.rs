@@ -45,13 +45,13 @@ struct Choice {
 /// All that the key may see, also those that were sent with a mail program; the newest first.
 #[utoipa::path(get, path = "/v1/mails", operation_id = "list_mails", tag = "Mails",
     params(
-        ("stage" = Option<String>, Query, description = "Only mails that stand there.", example = "accepted"),
+        ("stage" = Option<String>, Query, description = "Only mails in this stage.", example = "accepted"),
         ("to" = Option<String>, Query, description = "Only mails to this address, in any letter case.", example = "ben@example.net"),
         ("reference" = Option<String>, Query, description = "Only mails with exactly this reference.", example = "claim-1027"),
         ("created_from" = Option<String>, Query, description = "Only mails submitted from this day (UTC) or time on.", example = "2026-03-01"),
         ("created_before" = Option<String>, Query, description = "Only mails submitted before this day (UTC) or time.", example = "2026-04-01T00:00:00Z"),
-        ("limit" = Option<u32>, Query, description = "How many at most: 1 to 100, else 20.", minimum = 1, maximum = 100, example = 50),
-        ("cursor" = Option<String>, Query, description = "`next` of the answer before.", example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"),
+        ("limit" = Option<u32>, Query, description = "Page size: 1 to 100; the default is 20.", minimum = 1, maximum = 100, example = 50),
+        ("cursor" = Option<String>, Query, description = "The value of `next` in the previous response.", example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"),
     ),
     responses((status = 200, description = "The mails.", body = MailList)))]
 pub(super) async fn list(
@@ -63,7 +63,7 @@ pub(super) async fn list(
     let stage = choice.stage.map(|name| {
         let names = Stage::ALL.map(Stage::name).join(", ");
         Stage::from_name(&name)
-            .ok_or_else(|| Problem::field("stage", format!("{name:?} is none of {names}.")))
+            .ok_or_else(|| Problem::field("stage", format!("{name:?} is not one of {names}.")))
     });
     let time = |field, text: Option<String>| {
         text.map(|text| parse_time(&text).map_err(|problem| Problem::field(field, problem + ".")))
@@ -87,7 +87,7 @@ pub(super) async fn list(
 /// Ask for a mail
 #[utoipa::path(get, path = "/v1/mails/{id}", operation_id = "get_mail", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The mail as it stands.", body = MailObject)))]
+    responses((status = 200, description = "The current state of the mail.", body = MailObject)))]
 pub(super) async fn show(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -100,7 +100,7 @@ pub(super) async fn show(
 pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Problem> {
     let mail = api.gateway.store.mail(id).await?.filter(|mail| key.owner.owns(&mail.sender));
     let detail =
-        format!("There is no mail with the id {id:?}. `GET /v1/mails` lists those that this key may see.");
+        format!("There is not a mail with the id {id:?}. `GET /v1/mails` lists those that this key may see.");
     mail.ok_or_else(|| Problem::new(Code::NotFound, detail))
 }
 
@@ -110,8 +110,8 @@ pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Probl
 #[utoipa::path(post, path = "/v1/mails/{id}/withdraw", operation_id = "withdraw_mail", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses(
-        (status = 200, description = "It is withdrawn already.", body = MailObject),
-        (status = 202, description = "The cluster is asked to withdraw it.", body = MailObject)))]
+        (status = 200, description = "The mail is already withdrawn.", body = MailObject),
+        (status = 202, description = "The withdrawal is queued for the cluster.", body = MailObject)))]
 pub(super) async fn withdraw(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -126,7 +126,7 @@ pub(super) async fn withdraw(
         }
         end => {
             let detail = format!(
-                "The mail is {}, which stands. `GET /v1/mails/{id}/proof` has the proof.",
+                "The mail is {}, which is final. `GET /v1/mails/{id}/proof` has the proof.",
                 end.name()
             );
             return Err(Problem::new(Code::AlreadyDecided, detail));
@@ -141,7 +141,7 @@ pub(super) async fn withdraw(
 /// then.
 #[utoipa::path(post, path = "/v1/mails/{id}/remind", operation_id = "remind_recipient", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 202, description = "The reminder is on its way.", body = MailObject)))]
+    responses((status = 202, description = "The reminder is queued.", body = MailObject)))]
 pub(super) async fn remind(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -151,7 +151,7 @@ pub(super) async fn remind(
     if mail.stage.is_end() || mail.expires <= now {
         return Err(Problem::new(
             Code::AlreadyDecided,
-            "The mail can't be accepted any more, so nobody is reminded of it.",
+            "The mail can no longer be accepted, so no reminder is sent.",
         ));
     }
     let mut sent = store.timeline(&mail.exchange).await?;
@@ -159,13 +159,13 @@ pub(super) async fn remind(
     if sent.len() >= MAX_ALL_REMINDERS {
         return Err(Problem::new(
             Code::TooManyRequests,
-            format!("The mail has had {MAX_ALL_REMINDERS} reminders, and gets no more."),
+            format!("The mail has reached the limit of {MAX_ALL_REMINDERS} reminders."),
         ));
     }
     if let Some(next) = sent.last().map(|last| last.at.plus(REMINDER_PAUSE)).filter(|next| now < *next) {
         let problem = Problem::new(
             Code::TooManyRequests,
-            format!("The recipient was just reminded. The next time is {next}."),
+            format!("The recipient was just reminded. The next reminder is allowed at {next}."),
         );
         return Err(problem.retry_after(now.distance(next).millis().div_ceil(1000)));
     }

@@ -259,12 +259,13 @@ async fn finish(request: Request, next: Next) -> Response {
 }
 
 async fn unknown_path(uri: Uri) -> Problem {
-    let detail = format!("There is nothing at {:?}. /v1/openapi.json lists all that there is.", uri.path());
+    let detail = format!("There is nothing at {:?}. /v1/openapi.json lists all paths.", uri.path());
     Problem::new(Code::NotFound, detail)
 }
 
 async fn unknown_method(method: Method, uri: Uri) -> Problem {
-    let detail = format!("{} does not take {method}. /v1/openapi.json lists what it takes.", uri.path());
+    let detail =
+        format!("{} does not support {method}. /v1/openapi.json lists the supported methods.", uri.path());
     Problem::new(Code::MethodNotAllowed, detail)
 }
 
@@ -272,7 +273,7 @@ async fn unknown_method(method: Method, uri: Uri) -> Problem {
 fn parameters<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     let Query(parameters) = Query::try_from_uri(uri).map_err(|error| {
         let detail =
-            format!("{}. /v1/openapi.json lists what stands behind the ?, with examples.", error.body_text());
+            format!("{}. /v1/openapi.json lists the query parameters, with examples.", error.body_text());
         // The text is "Failed to deserialize query string: FIELD: PROBLEM".
         let field =
             error.body_text().split(": ").nth(1).filter(|field| !field.contains(' ')).map(str::to_owned);

@@ -16,12 +16,12 @@ use crate::model::{Event, Stage};
 #[openapi(
     info(
         title = "Fairpost",
-        description = "Certified mail for those who send from their own software: the recipient can read a mail if \
-                       and only if you can prove that it was delivered.\n\nEach request has the header \
-                       `Authorization: Bearer fp_…` with a key that your provider gives you. A POST with the header \
-                       `Idempotency-Key` can be sent again without being done twice. Errors are \
-                       `application/problem+json` (RFC 9457): decide by `code`, and read `detail`. Each answer has \
-                       a header `Request-Id`, which your provider finds in its log."
+        description = "Certified mail for applications: the recipient can read a mail if and only if you can \
+                       prove that it was delivered.\n\n\
+                       Each request needs the header `Authorization: Bearer fp_…` with a key that your provider \
+                       gives you. A POST with the header `Idempotency-Key` can be retried safely. Errors are \
+                       `application/problem+json` (RFC 9457): branch on `code`, and read `detail`. Each response \
+                       has a `Request-Id` header, which your provider can look up in its log."
     ),
     paths(
         submit::hand_in,
@@ -51,10 +51,10 @@ use crate::model::{Event, Stage};
     ),
     components(schemas(Problem, Event)),
     tags(
-        (name = "Mails", description = "Hand in, ask, withdraw."),
-        (name = "Evidence", description = "What proves a delivery."),
-        (name = "Webhooks", description = "Hear of what becomes of mails."),
-        (name = "Description", description = "What this API is."),
+        (name = "Mails", description = "Submit, list and withdraw mails."),
+        (name = "Evidence", description = "Proofs and delivery certificates."),
+        (name = "Webhooks", description = "Get notified when a mail's stage changes."),
+        (name = "Description", description = "The description of this API."),
     )
 )]
 struct Description;
@@ -110,7 +110,7 @@ fn describe_batch(document: &mut Value) {
     let mut schema = document.pointer("/components/schemas/NewMail").cloned().unwrap_or_default();
     let to = json!({
         "type": "array", "items": {"type": "string"}, "minItems": 1, "maxItems": batch::MAX_RECIPIENTS,
-        "description": "Who receives: addresses, each with a name or without one.",
+        "description": "The recipients: addresses, each with an optional display name.",
         "example": ["ben@example.net", "Carla <carla@example.com>"],
     });
     set(&mut schema, "/properties", "to", to);
@@ -135,14 +135,15 @@ fn event(kind: &str) -> Value {
     let header = |name: &str, description: &str| json!({"name": name, "in": "header", "required": true, "description": description, "schema": {"type": "string"}});
     let schema = json!({"$ref": "#/components/schemas/Event"});
     json!({"post": {
-        "summary": format!("A mail has come to the stage `{}`", kind.trim_start_matches("mail.")),
+        "summary": format!("A mail has reached the stage `{}`", kind.trim_start_matches("mail.")),
         "parameters": [
-            header("webhook-id", "The event's id: a repeat has the same one."),
-            header("webhook-timestamp", "When it was sent, in seconds since 1970: refuse what is older than five minutes."),
-            header("webhook-signature", "`v1,` and the HMAC-SHA-256 of id, timestamp and body with dots between, in base64. After a secret was rolled there are two, with a space between."),
+            header("webhook-id", "The event's id. A retry has the same id."),
+            header("webhook-timestamp", "When it was sent, as Unix time in seconds. Reject events that are older than five minutes."),
+            header("webhook-signature", "`v1,` and the base64 HMAC-SHA-256 of id, timestamp and body, joined by \
+                dots. After a secret was rolled there are two signatures, separated by a space."),
         ],
         "requestBody": {"required": true, "content": {"application/json": {"schema": schema}}},
-        "responses": {"2XX": {"description": "Taken. Anything else: it comes again."}, "410": {"description": "No more events, please."}},
+        "responses": {"2XX": {"description": "The event is acknowledged. Any other status causes a retry."}, "410": {"description": "The endpoint is gone: the gateway disables it."}},
     }})
 }
 

@@ -46,7 +46,7 @@ impl NewFactor {
             }
             _ => Err(Problem::field(
                 "factor",
-                "Give a value for one of passphrase, sms and oidc; claims go with oidc.",
+                "Give exactly one of passphrase, sms and oidc; claims require oidc.",
             )),
         }
     }

@@ -101,28 +101,36 @@ impl Code {
             Self::SenderNotAllowed => {
                 (StatusCode::FORBIDDEN, "sender_not_allowed", "The key is for other senders.")
             }
-            Self::NotFound => (StatusCode::NOT_FOUND, "not_found", "There is nothing here for this key."),
-            Self::NotReady => (StatusCode::NOT_FOUND, "not_ready", "The file is not there yet."),
-            Self::MethodNotAllowed => {
-                (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "This path takes other methods.")
-            }
+            Self::NotFound => (
+                StatusCode::NOT_FOUND,
+                "not_found",
+                "The resource does not exist, or this key may not see it.",
+            ),
+            Self::NotReady => (StatusCode::NOT_FOUND, "not_ready", "The file is not available yet."),
+            Self::MethodNotAllowed => (
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method_not_allowed",
+                "This path does not support the method.",
+            ),
             Self::AlreadyDecided => {
-                (StatusCode::CONFLICT, "already_decided", "The mail has reached its end already.")
+                (StatusCode::CONFLICT, "already_decided", "The mail already has a final verdict.")
             }
-            Self::RequestUnderWay => {
-                (StatusCode::CONFLICT, "request_under_way", "The first such request has no answer yet.")
-            }
+            Self::RequestUnderWay => (
+                StatusCode::CONFLICT,
+                "request_under_way",
+                "A request with the same idempotency key is still in progress.",
+            ),
             Self::TooManyWebhooks => {
-                (StatusCode::CONFLICT, "too_many_webhooks", "There are as many endpoints as there can be.")
+                (StatusCode::CONFLICT, "too_many_webhooks", "The limit of webhook endpoints is reached.")
             }
             Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "The request is too large."),
             Self::UnsupportedMediaType => (
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "unsupported_media_type",
-                "The content type is not read here.",
+                "The content type is not supported.",
             ),
             Self::InvalidField => {
-                (StatusCode::UNPROCESSABLE_ENTITY, "invalid_field", "A field's value can't be used.")
+                (StatusCode::UNPROCESSABLE_ENTITY, "invalid_field", "A field has an invalid value.")
             }
             Self::MailRefused => {
                 (StatusCode::UNPROCESSABLE_ENTITY, "mail_refused", "The mail can't be certified.")
@@ -133,13 +141,15 @@ impl Code {
                 "The idempotency key belongs to another request.",
             ),
             Self::TooManyRequests => {
-                (StatusCode::TOO_MANY_REQUESTS, "too_many_requests", "There were too many requests.")
+                (StatusCode::TOO_MANY_REQUESTS, "too_many_requests", "The rate limit is exceeded.")
             }
-            Self::InternalError => {
-                (StatusCode::INTERNAL_SERVER_ERROR, "internal_error", "The gateway has made a mistake.")
-            }
+            Self::InternalError => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal_error",
+                "An internal error occurred in the gateway.",
+            ),
             Self::Unavailable => {
-                (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The gateway can't do it at the moment.")
+                (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The gateway is temporarily unavailable.")
             }
         }
     }
@@ -153,14 +163,14 @@ pub(super) struct Problem {
     #[schema(format = "uri-reference", example = "/v1/problems/not_found")]
     pub(super) kind: String,
     /// The kind of problem in words; always the same for a code.
-    #[schema(example = "There is nothing here for this key.")]
+    #[schema(example = "The resource does not exist, or this key may not see it.")]
     pub(super) title: String,
     /// The HTTP status once more.
     #[schema(example = 404)]
     pub(super) status: u16,
     /// What is wrong this time, and what to do.
     #[schema(
-        example = "There is no mail with the id 5f0c. `GET /v1/mails` lists those that this key may see."
+        example = "There is not a mail with the id 5f0c. `GET /v1/mails` lists those that this key may see."
     )]
     pub(super) detail: String,
     /// The kind of problem as a word that stays: programs decide by it.
@@ -205,8 +215,8 @@ impl Problem {
         tracing::error!(error = format!("{error:#}"), "a request to the HTTP API failed");
         Self::new(
             Code::InternalError,
-            "This is not your program's fault. Try again later, with the same Idempotency-Key; if it lasts, tell \
-             your provider the header Request-Id.",
+            "This is not your program's fault. Try again later, with the same Idempotency-Key; if the error \
+             persists, give your provider the Request-Id header.",
         )
     }
 }
@@ -256,6 +266,6 @@ pub(super) struct Kind {
 pub(super) async fn explain(Path(name): Path<String>) -> Result<Json<Kind>, Problem> {
     let code = Code::ALL.into_iter().find(|code| code.name() == name);
     let code =
-        code.ok_or_else(|| Problem::new(Code::NotFound, format!("{name:?} is no code of a problem.")))?;
+        code.ok_or_else(|| Problem::new(Code::NotFound, format!("{name:?} is not a known problem code.")))?;
     Ok(Json(Kind { code, status: code.status().as_u16(), title: code.title() }))
 }

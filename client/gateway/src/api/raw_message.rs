@@ -20,8 +20,9 @@ pub(super) fn read(mut mail: Spool, attempt: &RequestSeed) -> Result<(Address, S
     let mut start = Vec::new();
     (&mut mail).take(LONGEST_HEADER).read_to_end(&mut start).map_err(Problem::internal)?;
     mail.rewind().map_err(Problem::internal)?;
-    let advice = "Send a whole mail as message/rfc822: lines such as `From: anna@example.org`, an empty line, and the content.";
-    let unreadable = || Problem::new(Code::InvalidRequest, format!("This is no mail. {advice}"));
+    let advice = "Send a complete mail as message/rfc822: lines such as `From: anna@example.org`, an empty line, \
+                  and the content.";
+    let unreadable = || Problem::new(Code::InvalidRequest, format!("This is not a mail. {advice}"));
     let message = MessageParser::new().parse_headers(&start).ok_or_else(unreadable)?;
     let senders: Vec<&str> = match message.from() {
         Some(from) => from.iter().filter_map(|from| from.address.as_deref()).collect(),
@@ -29,7 +30,7 @@ pub(super) fn read(mut mail: Spool, attempt: &RequestSeed) -> Result<(Address, S
     };
     let [sender] = senders.as_slice() else {
         let detail = format!(
-            "The mail's header names {} senders in From, and has to name one. {advice}",
+            "The mail's header names {} senders in From, and must name exactly one. {advice}",
             senders.len()
         );
         return Err(Problem::field("From", detail));

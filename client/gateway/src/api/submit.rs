@@ -38,13 +38,14 @@ struct Wishes {
 /// and content) is not sent again: the answer is about the first one.
 #[utoipa::path(post, path = "/v1/mails", operation_id = "send_mail", tag = "Mails",
     params(
-        ("to" = Option<String>, Query, description = "Who receives; for `message/rfc822`, whose own header does not count.", example = "ben@example.net"),
-        ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON it may stand here or in the body.", example = 7),
-        ("language" = Option<String>, Query, description = "The language in which the recipient is asked, such as `de`. With JSON it may stand here or in the body.", example = "de"),
-        ("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours, and one mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
+        ("to" = Option<String>, Query, description = "The recipient of a `message/rfc822` body. The mail's own To header is ignored.", example = "ben@example.net"),
+        ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON, give it either here or in the body.", example = 7),
+        ("language" = Option<String>, Query, description = "The language of the invitation, such as `de`. With JSON, give it either here or in the body.", example = "de"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key returns \
+            the first response for 24 hours, and sends no second mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
     ),
     request_body(content((NewMail = "application/json"), (String = "message/rfc822", example = "From: anna@example.org\r\nTo: ben@example.net\r\nSubject: Notice\r\n\r\nJune.\r\n"))),
-    responses((status = 201, description = "It is sealed and stored. `Location` has its address.", body = MailObject)))]
+    responses((status = 201, description = "The mail is sealed and stored. `Location` has its URL.", body = MailObject)))]
 pub(super) async fn hand_in(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -104,8 +105,7 @@ fn read(
             Ok(original)
         };
     }
-    let missing =
-        "Say who receives: `POST /v1/mails?to=ben@example.net`. The mail's own header may name others, too.";
+    let missing = "Specify the recipient: `POST /v1/mails?to=ben@example.net`. The mail's own header may name others, too.";
     let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
     let (sender, mail) = raw_message::read(spool, attempt)?;
     let language = language(texts, wishes.language)?;
@@ -130,7 +130,7 @@ fn language(texts: &Catalog, code: Option<String>) -> Result<Option<String>, Pro
     let known = || texts.iter().map(|texts| texts.code()).collect::<Vec<_>>().join(", ");
     let found = texts
         .find(&code)
-        .ok_or_else(|| Problem::field("language", format!("{code:?} is none of {}.", known())))?;
+        .ok_or_else(|| Problem::field("language", format!("{code:?} is not one of {}.", known())))?;
     Ok(Some(found.code().to_owned()))
 }
 
@@ -152,7 +152,7 @@ fn conflict(field: &str) -> Problem {
 
 fn own_sender(owner: &Owner, sender: Address) -> Result<Address, Problem> {
     let detail =
-        format!("This key is for mails from {owner}, and this one is from {sender}. Take that sender's key.");
+        format!("This key is for mails from {owner}, and this one is from {sender}. Use that sender's key.");
     owner.own(sender).ok_or_else(|| Problem {
         field: Some("from".to_owned()),
         ..Problem::new(Code::SenderNotAllowed, detail)
@@ -165,7 +165,7 @@ pub(super) fn refused(refusal: Refusal) -> Problem {
         return Problem::field(name.field, format!("{}: {problem}.", name.field));
     }
     if let Refusal::Later(error) = &refusal {
-        tracing::error!("a mail can't be certified now: {error:#}");
+        tracing::error!("cannot certify a mail now: {error:#}");
     }
     if refusal.is_temporary() {
         return Problem::new(Code::Unavailable, format!("{refusal}.")).retry_after(30);

@@ -22,7 +22,7 @@ pub(super) struct Input {
 impl Input {
     pub(super) async fn check(self, mut request: Request, next: Next) -> Result<Response, Problem> {
         let refuse = |part: &str| {
-            let detail = format!("This call takes no {part}. /v1/openapi.json lists what it takes.");
+            let detail = format!("This endpoint accepts no {part}. /v1/openapi.json lists what it accepts.");
             Problem::new(Code::InvalidRequest, detail)
         };
         if !self.has_query && request.uri().query().is_some_and(|query| !query.is_empty()) {

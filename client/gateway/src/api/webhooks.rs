@@ -95,9 +95,10 @@ pub(super) struct WebhookList {
 ///
 /// Answer with 2xx within 20 seconds. Else the event comes again, with growing pauses, for three days. An event can come more than once, always with the same `webhook-id`, and events can come in another order.
 #[utoipa::path(post, path = "/v1/webhooks", operation_id = "add_webhook", tag = "Webhooks",
-    params(("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours, and one endpoint.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d12")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \
+        returns the first response for 24 hours, and creates no second endpoint.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d12")),
     request_body = NewWebhook,
-    responses((status = 201, description = "It is called from now on.", body = Webhook)))]
+    responses((status = 201, description = "The endpoint receives events from now on.", body = Webhook)))]
 pub(super) async fn add(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -110,7 +111,7 @@ pub(super) async fn add(
     webhooks.check_url(&new.url).map_err(|problem| Problem::field("url", problem))?;
     let kinds = Event::kinds();
     if let Some(unknown) = new.events.iter().find(|event| !kinds.contains(event)) {
-        let detail = format!("{unknown:?} is none of {}.", kinds.join(", "));
+        let detail = format!("{unknown:?} is not one of {}.", kinds.join(", "));
         return Err(Problem::field("events", detail));
     }
     let work = async |_| {
@@ -129,9 +130,8 @@ pub(super) async fn add(
             disabled: None,
         };
         if !webhooks.endpoints.add(&key.owner, &endpoint, MOST).await? {
-            let detail = format!(
-                "There are {MOST} endpoints, and no more are taken. Remove one: `DELETE /v1/webhooks/ID`."
-            );
+            let detail =
+                format!("The limit of {MOST} endpoints is reached. Remove one: `DELETE /v1/webhooks/ID`.");
             return Err(Problem::new(Code::TooManyWebhooks, detail));
         }
         let location = Some(format!("/v1/webhooks/{}", endpoint.id));
@@ -155,7 +155,7 @@ pub(super) async fn list(
 /// Ask for an endpoint
 #[utoipa::path(get, path = "/v1/webhooks/{id}", operation_id = "get_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
-    responses((status = 200, description = "The endpoint, and whether it takes events.", body = Webhook)))]
+    responses((status = 200, description = "The endpoint, and whether deliveries to it succeed.", body = Webhook)))]
 pub(super) async fn show(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -203,7 +203,7 @@ pub(super) async fn test(
 #[utoipa::path(post, path = "/v1/webhooks/{id}/roll-secret", operation_id = "roll_webhook_secret", tag = "Webhooks",
     params(
         ("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a"),
-        ("Idempotency-Key" = Option<String>, Header, description = "The same key gives the same secret again for 24 hours.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d14"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key returns the same secret for 24 hours.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d14"),
     ),
     responses((status = 200, description = "The endpoint with its new secret.", body = Webhook)))]
 pub(super) async fn roll_secret(
@@ -227,7 +227,7 @@ pub(super) async fn roll_secret(
 /// What happened while it was off is in `GET /v1/events`.
 #[utoipa::path(post, path = "/v1/webhooks/{id}/enable", operation_id = "enable_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
-    responses((status = 200, description = "It is called from now on.", body = Webhook)))]
+    responses((status = 200, description = "The endpoint receives events from now on.", body = Webhook)))]
 pub(super) async fn enable(
     state: State<Shared>,
     key: Extension<Key>,
@@ -242,7 +242,7 @@ pub(super) async fn enable(
 /// Remove an endpoint
 #[utoipa::path(delete, path = "/v1/webhooks/{id}", operation_id = "remove_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
-    responses((status = 204, description = "It is not called any more.")))]
+    responses((status = 204, description = "The endpoint is removed.")))]
 pub(super) async fn remove(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,

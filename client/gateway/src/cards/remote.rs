@@ -49,7 +49,7 @@ impl RemoteDirectories {
         let named = sources.directories.iter().map(|(domain, address)| {
             let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
             let url = url.with_context(|| {
-                format!("cards.directories: {address:?} is no address such as \"https://10.0.0.5:8443\"")
+                format!("cards.directories: {address:?} is not a URL such as \"https://10.0.0.5:8443\"")
             })?;
             Ok((domain.to_ascii_lowercase(), url))
         });
@@ -121,15 +121,15 @@ impl RemoteDirectories {
         match answer.status() {
             StatusCode::OK => {}
             StatusCode::NOT_FOUND => return Ok(None),
-            other => bail!("it answers {other}"),
+            other => bail!("the directory returned HTTP {other}"),
         }
         let mut text = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(reqwest::Error::without_url)? {
-            ensure!(text.len() + piece.len() <= MAX_BYTES, "its answer has more than {MAX_BYTES} bytes");
+            ensure!(text.len() + piece.len() <= MAX_BYTES, "the response has more than {MAX_BYTES} bytes");
             text.extend_from_slice(&piece);
         }
         let card = Card::parse(&fairpost::armor::text(&text))?;
-        ensure!(is_same(card.address(), address), "it gives the card of {}", card.address());
+        ensure!(is_same(card.address(), address), "the directory returned the card of {}", card.address());
         Ok(Some(card))
     }
 
@@ -137,7 +137,8 @@ impl RemoteDirectories {
     async fn without_answer(&self, domain: &str, why: &str) -> anyhow::Result<Option<Card>> {
         if self.named.contains_key(domain) || self.is_waited_for(domain).await? {
             bail!(
-                "the card directory of {domain} does not answer, and without the recipient's card the mail would be less secret: {why}"
+                "the card directory of {domain} does not answer, and without the recipient's card (public key) \
+                 the mail would not be end-to-end encrypted: {why}"
             );
         }
         tracing::debug!("{domain} has no card directory: {why}");

@@ -95,7 +95,7 @@ pub async fn certify(gateway: &Gateway, original: Original<impl Into<Content>>) 
     store.files().remove(&mail.sealed_file()).await?;
     store.files().remove(&mail.opening_file()).await?;
     let known = store.mail_by_fingerprint(&fingerprint).await.context("the store")?;
-    Ok(known.context("a mail that was there is gone")?)
+    Ok(known.context("the mail was removed from the database in the meantime")?)
 }
 
 /// Whether [`certify`] would refuse this original. Nothing is stored.
@@ -141,9 +141,9 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, R
         (Some(_), Some(FactorWaiver::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
-                "{recipient} has a key of his own, with which he would accept without the second factor. Set this \
-                 to `card` \
-                 to require the factor on our pages, or to `factor` to seal the mail to his key"
+                "{recipient} has a key of their own, and could accept with it without the second factor. Set this \
+                 to `card` to ignore that key and require the factor on our pages, or to `factor` to drop the \
+                 factor and seal the mail to the key"
             )));
         }
         (None, _, Some(refusal)) => return Err(refusal),

@@ -94,9 +94,9 @@ impl RequestedOptions {
             let is_factor = [PASSPHRASE, SMS, OIDC].contains(&name);
             if seen.contains(&name) || (is_factor && has_factor) {
                 return Err(name.refuse(if is_factor {
-                    "a mail has one second factor"
+                    "a mail can have only one second factor"
                 } else {
-                    "it is there twice"
+                    "the option is given twice"
                 }));
             }
             seen.push(name);
@@ -163,8 +163,9 @@ impl RequestedOptions {
         let is_in_time = |delay: &Delay| delay.span().millis() < lifetime.millis();
         if self.reminders.as_ref().is_some_and(|own| own.len() > MAX_REMINDERS || !own.iter().all(is_in_time))
         {
-            return Err(REMINDERS
-                .refuse(format!("a mail has at most {MAX_REMINDERS} reminders, all before its deadline")));
+            return Err(REMINDERS.refuse(format!(
+                "a mail can have at most {MAX_REMINDERS} reminders, all before its deadline"
+            )));
         }
         let mut reminders = self
             .reminders
@@ -192,9 +193,8 @@ impl RequestedOptions {
         };
         if self.metadata.len() > MAX_METADATA_KEYS || !self.metadata.iter().all(fits) {
             return Err(METADATA.refuse(format!(
-                "it has at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with values \
-                 of at most \
-                 {MAX_METADATA_VALUE_CHARS}"
+                "it may have at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with \
+                 values of at most {MAX_METADATA_VALUE_CHARS}"
             )));
         }
         let (reference, metadata) = (self.reference, self.metadata);
@@ -228,13 +228,14 @@ fn check_factor(
     let expect = |condition: bool, problem: &str| if condition { Ok(()) } else { Err(name.refuse(problem)) };
     expect(
         config.pickup_url().is_some(),
-        "this provider has no pickup pages, on which a second factor is checked",
+        "a second factor requires pickup pages, and this provider has none",
     )?;
     match factor {
         Factor::Passphrase { passphrase, .. } if passphrase.is_empty() => {
             expect(
                 !is_silent,
-                "a generated passphrase comes by notification, and those are off: give one of your own",
+                "a generated passphrase is sent by notification, and notifications are off: give a passphrase of \
+                 your own",
             )?;
             Ok(Factor::generated_passphrase())
         }
@@ -266,7 +267,7 @@ fn check_factor(
                 .all(|(name, value)| is_line(name, 1, MAX_VALUE_CHARS) && is_line(value, 1, MAX_VALUE_CHARS));
             expect(
                 are_usable && claims.len() <= MAX_CLAIMS,
-                &format!("it has at most {MAX_CLAIMS} claims, each with a value"),
+                &format!("it may have at most {MAX_CLAIMS} claims, each with a value"),
             )?;
             if claims.is_empty() {
                 claims.insert("email".to_owned(), recipient.to_string());

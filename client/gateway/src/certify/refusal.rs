@@ -13,8 +13,8 @@ use crate::customers::AuthorityRevoked;
 pub enum Refusal {
     /// It says that it is from somebody else.
     #[error(
-        "this mail says that it is from {}, and {login} has sent it. Certified mail is signed in the name of its sender: choose \
-         {login} as the sender in your mail program, and send it again",
+        "the From address of this mail is {}, but it was sent by {login}. Certified mail is signed in the name of \
+         its sender: choose {login} as the sender in your mail program, and send it again",
         somebody(.found)
     )]
     From {
@@ -24,7 +24,9 @@ pub enum Refusal {
         login: Address,
     },
     /// It has no sender to whom it could come back, as automatic answers.
-    #[error("this mail has no sender, as automatic answers have none, and nobody could sign for it")]
+    #[error(
+        "this mail has no envelope sender, like an automatic reply, so it cannot be signed in anybody's name"
+    )]
     NoSender,
     /// No certificate can name the sender.
     #[error("the sender: {0}")]
@@ -34,7 +36,7 @@ pub enum Refusal {
     Recipient(address::Error),
     /// The sender's domain is none of this provider's.
     #[error(
-        "{sender} can't send certified mail here: choose the address as sender for which you have an account here"
+        "{sender} can't send certified mail here: use the address of your account with this provider as the sender"
     )]
     NoCustomer {
         /// Who has sent it.
@@ -42,7 +44,8 @@ pub enum Refusal {
     },
     /// It is too large.
     #[error(
-        "this mail has {}.{} MB, and certified mail has at most {} MB: send large attachments in several mails, or as a link",
+        "this mail has {}.{} MB, and the limit for certified mail is {} MB: send large attachments in several \
+         mails, or as a link",
         .size / 1_000_000, .size / 100_000 % 10, .limit / 1_000_000
     )]
     TooLarge {
@@ -55,7 +58,7 @@ pub enum Refusal {
     #[error("this mail is empty, and its recipient would sign for nothing: was an attachment forgotten?")]
     Empty,
     /// Its header can't be read.
-    #[error("the header of this mail is too long or damaged: write the mail anew, and send that")]
+    #[error("the header of this mail is too long or damaged: compose the mail again, and send that")]
     Header,
     /// One of its options can't be used.
     #[error("{}: {problem}", .name.header)]
@@ -66,15 +69,15 @@ pub enum Refusal {
         problem: String,
     },
     /// It has a header field that looks like an option, and is none.
-    #[error("a header field of this mail begins with Fairpost-, and is none of {known}")]
+    #[error("this mail has an unknown header field that begins with Fairpost-; the known ones are {known}")]
     UnknownOption {
         /// The fields that there are.
         known: String,
     },
     /// It was sealed here, and has come back.
     #[error(
-        "this mail was sealed here already, and has come back to be sealed again. For the provider: in Postfix's master.cf, the port \
-         that takes sealed mails must have an empty content_filter"
+        "mail loop: this mail was already sealed here, and has come back to be sealed again. For the provider: in \
+         Postfix's master.cf, the re-injection port must have an empty content_filter"
     )]
     Loop,
     /// No valid identity can be had for its sender.

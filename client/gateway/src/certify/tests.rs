@@ -54,11 +54,11 @@ async fn bad_options_are_refused_without_quoting_secrets() {
         ("Fairpost-Days: soon", "a number of days"),
         ("Fairpost-Reminders: 10d", "before its deadline"),
         ("Fairpost-Passphrase: s3cr", "6 to 200 characters"),
-        ("Fairpost-Pasphrase: s3cret words", "is none of Fairpost-Days"),
+        ("Fairpost-Pasphrase: s3cret words", "the known ones are Fairpost-Days"),
         ("Fairpost-Passphrase: s3cret words\r\nFairpost-SMS: +41791234567", "one second factor"),
         ("Fairpost-SMS: 079 123 45 67", "country code"),
         ("Fairpost-OIDC: eid; name=s3cret", "one of this provider's logins"),
-        ("Fairpost-Passphrase: generate\r\nFairpost-Notify: no", "those are off"),
+        ("Fairpost-Passphrase: generate\r\nFairpost-Notify: no", "notifications are off"),
     ] {
         let error = send(&gateway, "anna@example.org", "ben@example.net", &format!("{fields}\r\n"))
             .await
@@ -112,7 +112,7 @@ async fn card_and_factor_need_a_waiver() {
             SealedMail::read(stored_file(&gateway, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();
         Ok::<_, String>((mail.options.factor.is_some(), sealed.terms().recipient.key.unwrap() == own_key))
     };
-    assert!(send("").await.unwrap_err().contains("Fairpost-Waive: bea@example.org has a key of his own"));
+    assert!(send("").await.unwrap_err().contains("Fairpost-Waive: bea@example.org has a key of their own"));
     assert_eq!(send("Fairpost-Waive: card\r\n").await, Ok((true, false)));
     assert_eq!(send("Fairpost-Waive: Factor\r\n").await, Ok((false, true)));
 }

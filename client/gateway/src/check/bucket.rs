@@ -25,7 +25,8 @@ pub(super) async fn look(config: &Config, limit: Duration) -> Vec<Finding> {
     match Files::credentials_file() {
         Ok(Some(path)) => checks.push(credentials_file(&path)),
         Ok(None) => {
-            let found = "they come from the environment, and who else can read its source was not checked";
+            let found =
+                "the credentials come from the environment; who else can read their source was not checked";
             checks.push(check.is(Level::Note, found, USE_PRIVATE_FILE));
         }
         Err(error) => {
@@ -57,7 +58,7 @@ fn shared_environment(path: &Path) -> Option<Finding> {
         },
     );
     if !sets_secret {
-        return Some(check.ok("it sets no secret key"));
+        return Some(check.ok("the file does not set AWS_SECRET_ACCESS_KEY"));
     }
     let advice =
         format!("{USE_PRIVATE_FILE}; remove the AWS_ variables here, restart, and revoke the old key");
@@ -84,7 +85,9 @@ async fn permissions(place: &str, limit: Duration) -> Finding {
     let advice = "check `files` and the credentials; they require s3:GetObject, s3:PutObject and s3:DeleteObject on \
                   the objects, and s3:ListBucket on the bucket";
     match timeout(limit, Files::probe_bucket(place)).await {
-        Ok(Ok(())) => check.ok("it reports a missing object as missing; writing was not tried"),
+        Ok(Ok(())) => {
+            check.ok("the bucket is readable and reports a missing object as missing; writing was not tested")
+        }
         Ok(Err(error)) => check.fails(format!("{error:#}"), advice),
         Err(_) => check.fails("the S3 server does not answer", "check the endpoint in `files`"),
     }

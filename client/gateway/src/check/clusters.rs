@@ -22,7 +22,8 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         let trust = match trust::load(&cluster.trust) {
             Ok(trust) => latest(trust::newest(&config.data, trust), patience).await,
             Err(error) => {
-                let advice = "put the cluster's trust file there: its operators hand it out";
+                let advice =
+                    "install the cluster's trust file at this path: get it from the cluster's operators";
                 checks.push(check.fails(error, advice));
                 continue;
             }
@@ -45,18 +46,21 @@ async fn latest(trust: Trust, patience: Duration) -> Trust {
 
 async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, patience: Duration) -> Finding {
     match Clock::compare(trust, patience).await {
-        Clock::Right if cluster.weight == 0 => check.ok("it answers, and gets no new mails (weight 0)"),
-        Clock::Right => check.ok("it answers, and this machine's clock is right"),
+        Clock::Right if cluster.weight == 0 => {
+            check.ok("the cluster answers, and gets no new mails (weight 0)")
+        }
+        Clock::Right => check.ok("the cluster answers, and this machine's clock is right"),
         Clock::Unknown => {
             let servers: Vec<&str> =
                 trust.view().members().iter().map(|member| member.address.as_str()).collect();
-            let found = format!("too few of its servers answer: {}", servers.join(", "));
-            let advice = "see whether a firewall is between; its operators know more (`fairpostctl status`)";
+            let found = format!("too few of the cluster's servers answer: {}", servers.join(", "));
+            let advice =
+                "check for a firewall in between, and ask the cluster's operators (`fairpostctl status`)";
             check.fails(found, advice)
         }
         wrong => {
             let level = if wrong.is_refused() { Level::Failure } else { Level::Warning };
-            check.is(level, wrong, "set the clock by NTP: chrony or systemd-timesyncd")
+            check.is(level, wrong, "synchronize the clock with NTP: chrony or systemd-timesyncd")
         }
     }
 }
@@ -69,18 +73,21 @@ fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folde
     match (certified, refused, at(ELSEWHERE).is_ok()) {
         (_, Some(error), _) => check.fails(
             format!("{key}: {error:#}"),
-            "only the cluster's authorities count, each for its domains: its operators add one by `fairpostctl authority add`",
+            "the cluster trusts only its own list of CAs, each for its domains: its operators add one with \
+             `fairpostctl authority add`",
         ),
         (CaRole::Customers, None, true) => check.is(
             Level::Note,
-            format!("it believes {key} for any address, so whoever has its key can write in anybody's name"),
-            "take one that is bound to the customers' domains: `fairpostctl ca init --domain`",
+            format!(
+                "the cluster trusts {key} for any address, so whoever has its key can write in anybody's name"
+            ),
+            "use a CA that is name-constrained to the customers' domains: `fairpostctl ca init --domain`",
         ),
         (CaRole::Recipients, None, false) => check.is(
             Level::Warning,
-            format!("{key} is bound to domains: recipients elsewhere can't accept without a card"),
-            "take one that is not bound",
+            format!("{key} is name-constrained: recipients in other domains can't accept without a card"),
+            "use a CA without name constraints",
         ),
-        _ => check.ok(format!("it believes whom {key} certifies")),
+        _ => check.ok(format!("the cluster trusts the certificates that {key} issues")),
     }
 }

@@ -16,12 +16,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let check =
         Check { name: "database", subject: if config.database.is_some() { "PostgreSQL" } else { "SQLite" } };
-    let advice =
-        "see that it runs and that `database` and `files` are right; the gateway takes no mail without them";
+    let advice = "check that the database is running and that `database` and `files` are right; the gateway accepts no \
+         mail without them";
     match timeout(TIMEOUT, Box::pin(inspect(config, check))).await {
         Ok(Ok(findings)) => findings,
         Ok(Err(error)) => vec![check.fails(format!("{error:#}"), advice)],
-        Err(_) => vec![check.fails("it does not answer", advice)],
+        Err(_) => vec![check.fails("the database does not answer", advice)],
     }
 }
 
@@ -33,21 +33,22 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
     let Some(database) = database else {
         return Ok(vec![check.is(
             Level::Note,
-            "there is none yet",
-            "the gateway makes it at its first start",
+            "the database does not exist yet",
+            "the gateway creates it at its first start",
         )]);
     };
     let backlog = database.backlog(fairpost::now()).await?;
     let mut findings = vec![match backlog.overdue {
-        0 => check.ok(format!("it answers; {} tasks are left, none is overdue", backlog.all)),
+        0 => check.ok(format!("the database answers; {} tasks are queued, none is overdue", backlog.all)),
         overdue => {
-            let advice = "nobody does them: start a gateway that shares this database, or see its log";
+            let advice =
+                "no gateway is processing the queue: start a gateway that uses this database, or see its log";
             check.is(Level::Warning, format!("{overdue} of {} tasks are overdue", backlog.all), advice)
         }
     }];
     let version = database.schema_version().await?;
     if version < schema::CURRENT {
-        let found = format!("it has schema {version}, and this program uses {}", schema::CURRENT);
+        let found = format!("the database has schema {version}, and this program uses {}", schema::CURRENT);
         findings.push(check.is(
             Level::Note,
             found,
@@ -56,7 +57,8 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
     }
     let unencrypted = database.unencrypted_mails().await?;
     if unencrypted > 0 {
-        let advice = "a running gateway encrypts them in the background; if the number stays, see its log";
+        let advice =
+            "a running gateway encrypts them in the background; if the number does not fall, see its log";
         findings.push(check.is(Level::Note, format!("{unencrypted} mails are not encrypted yet"), advice));
     }
     findings.extend(key_fits(config, &database.sample_secrets().await?));
@@ -68,9 +70,9 @@ fn key_fits(config: &Config, secrets: &[Vec<u8>]) -> Option<Finding> {
     let vault = Vault::open(&config.keys, &config.recovery).ok().filter(|_| !secrets.is_empty())?;
     let check = Check { name: "database", subject: "keys" };
     Some(if secrets.iter().all(|secret| vault.decrypt(secret).is_ok()) {
-        check.ok("they open the oldest and the newest identity")
+        check.ok("the keys decrypt the oldest and the newest customer identity")
     } else {
         let advice = "add the earlier key, or the recovery key, to the file that `keys` names";
-        check.fails("no key opens the oldest or the newest identity", advice)
+        check.fails("no key decrypts the oldest or the newest customer identity", advice)
     })
 }

@@ -25,7 +25,7 @@ fn keys(config: &Config) -> Finding {
     let name = config.keys.display().to_string();
     let check = Check { name: "keys", subject: &name };
     match Vault::open(&config.keys, &config.recovery) {
-        Ok(_) => check.ok("it holds a key, and only its owner may read it"),
+        Ok(_) => check.ok("the file contains a key, and only its owner may read it"),
         Err(error) => {
             let advice = "a new gateway gets one from `fairpost-gateway key new`; if it was lost, put the \
                           recovery key from your safe in its place";
@@ -37,14 +37,15 @@ fn keys(config: &Config) -> Finding {
 fn recovery(config: &Config) -> Finding {
     let check = Check { name: "recovery", subject: "" };
     if config.recovery.is_empty() {
-        let advice = "make a key on a machine of its own (`age-keygen`), keep it in a safe, and name its `age1…` in `recovery`";
+        let advice = "create a recovery key on a separate machine (`age-keygen`), keep it in a safe, and put its \
+                      `age1…` in `recovery`";
         return check.is(
             Level::Warning,
-            "whoever loses the gateway's key loses all stored mails and customers' identities",
+            "there is no recovery key: losing the gateway's key loses all stored mails and customers' identities",
             advice,
         );
     }
-    check.ok(format!("{} more keys open the secrets in the database", config.recovery.len()))
+    check.ok(format!("{} more keys can decrypt the secrets in the database", config.recovery.len()))
 }
 
 fn ends(config: &Config, certified: ca::CaRole, folder: &Path) -> Finding {
@@ -53,15 +54,16 @@ fn ends(config: &Config, certified: ca::CaRole, folder: &Path) -> Finding {
     let end = match ca::end(config, folder, now) {
         Ok(end) => end,
         Err(error) => {
-            let advice = "it takes ca.crt and ca.key (mode 0600); `fairpostctl ca init` makes an authority for a new cluster";
+            let advice = "the directory must contain ca.crt and ca.key (mode 0600); `fairpostctl ca init` creates \
+                          a CA for a new cluster";
             return check.fails(format!("{error:#}"), advice);
         }
     };
     let days = end.seconds().saturating_sub(now.seconds()) / 86_400;
-    let advice = "nobody whom it certified can take part afterwards: have a cluster whose proposal names the next authority, and give it \
-                  the new mails by its weight";
+    let advice = "no mail can be certified once it has expired: create the next CA, and have the cluster's \
+                  operators add it (`fairpostctl authority add`)";
     match days {
-        0 => check.fails(format!("it ends at {end}"), advice),
+        0 => check.fails(format!("the CA certificate expires at {end}"), advice),
         1..SOON => check.is(Level::Warning, format!("{days} days are left"), advice),
         _ => check.ok(format!("{days} days are left")),
     }
@@ -73,22 +75,27 @@ fn data(config: &Config) -> Finding {
     let check = Check { name: "data", subject: &name };
     let folder = there(&config.data);
     let Ok(found) = std::fs::metadata(folder) else {
-        return check.fails("it can't be looked at", "run this command as the gateway's user");
+        return check.fails("the path cannot be inspected", "run this command as the gateway's user");
     };
     if Some(found.uid()) != localhost::user() {
-        let advice = "look as the gateway's user, who owns the database: `runuser -u fairpost -- fairpost-gateway check …`";
-        return check.is(Level::Warning, format!("{} belongs to somebody else", folder.display()), advice);
+        let advice = "run the check as the gateway's user, who owns the database: `runuser -u fairpost -- \
+                      fairpost-gateway check …`";
+        return check.is(Level::Warning, format!("{} is owned by another user", folder.display()), advice);
     }
     if folder != config.data {
-        return check.is(Level::Note, "it is not there yet", "the gateway makes it at its first start");
+        return check.is(
+            Level::Note,
+            "the directory does not exist yet",
+            "the gateway creates it at its first start",
+        );
     }
     if !fairpost_api::platform::is_private(&found) {
         let advice = format!("chmod 700 {name}");
         return check.is(
             Level::Warning,
-            format!("others may look into it (mode {:o})", found.mode() & 0o777),
+            format!("other users can access the directory (mode {:o})", found.mode() & 0o777),
             &advice,
         );
     }
-    check.ok("only its owner may look into it")
+    check.ok("only its owner can access the directory")
 }

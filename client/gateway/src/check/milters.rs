@@ -14,8 +14,11 @@ pub(super) async fn look(postfix: &Postfix, config: &Config, patience: Duration)
     if let Some(back) = postfix.way_back(config.relay.address) {
         let milters = postfix.milters(back);
         if milters.is_empty() {
-            let advice = "`-o smtpd_milters=inet:127.0.0.1:8891` for it, with OpenDKIM there, unless another server signs later";
-            let found = format!("nothing signs what {back} takes: other providers may refuse certified mail");
+            let advice = "give the port `-o smtpd_milters=inet:127.0.0.1:8891` and run OpenDKIM there, unless \
+                          another server signs later";
+            let found = format!(
+                "no milter DKIM-signs the mail that {back} accepts: other providers may refuse certified mail"
+            );
             checks.push(Check { name: "Postfix", subject: "smtpd_milters" }.is(Level::Note, found, advice));
         }
         for milter in &milters {
@@ -72,13 +75,14 @@ fn incoming(postfix: &Postfix, config: &Config) -> Finding {
     let address = config.relay.inbound_address;
     let Some(back) = postfix.way_back(address) else {
         let advice = "add master-inbound.cf to master.cf: see docs/gateway.md";
-        return check.fails(format!("no port of master.cf is {address}"), advice);
+        return check.fails(format!("no service in master.cf listens on {address}"), advice);
     };
     if !postfix.milters(back).is_empty() {
-        let found = format!("{back} has milters: OpenDKIM signs what strangers write in customers' names");
+        let found =
+            format!("{back} has milters: OpenDKIM would sign incoming mail that forges a customer's address");
         return check.fails(found, "`-o receive_override_options=no_milters` for it");
     }
-    check.ok(format!("{back} takes incoming mail back, and signs nothing"))
+    check.ok(format!("{back} re-injects incoming mail, and signs nothing"))
 }
 
 /// An item of `smtpd_milters`.

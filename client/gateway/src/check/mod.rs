@@ -155,11 +155,11 @@ pub async fn run(subject: &CheckOptions) -> Report {
     let config = match Config::read(&subject.config) {
         Ok(config) => config,
         Err(error) => {
-            let advice = "mend the file; docs/gateway.md has all keys";
+            let advice = "fix the file; docs/gateway.md lists all keys";
             return Report::new(vec![check.fails(error, advice)]);
         }
     };
-    let mut checks = vec![check.ok("it can be read")];
+    let mut checks = vec![check.ok("the configuration is valid")];
     checks.extend(files::look(&config).await);
     checks.extend(bucket::look(&config, subject.patience).await);
     checks.extend(clusters::look(&config, subject.patience).await);

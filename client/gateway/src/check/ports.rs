@@ -27,19 +27,20 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
 async fn own(check: Check<'_>, address: SocketAddr, patience: Duration) -> Finding {
     let taken = match TcpListener::bind(address).await {
         Ok(_free) => {
-            let advice = "start the gateway, if nothing here forbids it: `systemctl start fairpost-gateway`";
-            return check.is(Level::Note, format!("nothing runs at {address}"), advice);
+            let advice = "start the gateway once no other check fails: `systemctl start fairpost-gateway`";
+            return check.is(Level::Note, format!("nothing listens on {address}"), advice);
         }
         Err(error) => error,
     };
     if taken.kind() != ErrorKind::AddrInUse {
-        return check.fails(format!("{address} can't be used: {taken}"), "name an address of this machine");
+        return check.fails(format!("{address} can't be used: {taken}"), "use an address of this machine");
     }
     match timeout(patience, TcpStream::connect(near(address))).await {
         Ok(Ok(_)) => check.ok(format!("{address} is served")),
-        _ => {
-            check.fails(format!("{address} is taken, and nobody answers there"), "see who has it: `ss -ltnp`")
-        }
+        _ => check.fails(
+            format!("{address} is in use, but the gateway does not answer there"),
+            "find the process that uses the port: `ss -ltnp`",
+        ),
     }
 }
 
@@ -56,16 +57,16 @@ fn near(mut address: SocketAddr) -> SocketAddr {
 async fn relay(address: SocketAddr, patience: Duration) -> Finding {
     let check = Check { name: "Postfix", subject: "relay.address" };
     let advice =
-        "start Postfix, and see that its master.cf has this port (`postconf -M`): docs/gateway.md shows it";
+        "start Postfix, and check that its master.cf has this port (`postconf -M`): docs/gateway.md shows it";
     let greeting = async {
         let mut greeting = [0; 4];
         TcpStream::connect(near(address)).await?.read_exact(&mut greeting).await?;
         Ok::<_, std::io::Error>(greeting)
     };
     match timeout(patience, greeting).await {
-        Ok(Ok(greeting)) if greeting.starts_with(b"220") => check.ok(format!("{address} takes mails")),
-        Ok(Ok(_)) => check.fails(format!("{address} does not greet as a mail server does"), advice),
+        Ok(Ok(greeting)) if greeting.starts_with(b"220") => check.ok(format!("{address} accepts mail")),
+        Ok(Ok(_)) => check.fails(format!("{address} does not send an SMTP greeting"), advice),
         Ok(Err(error)) => check.fails(format!("{address}: {error}"), advice),
-        Err(_) => check.fails(format!("{address} says nothing"), advice),
+        Err(_) => check.fails(format!("{address} sends no greeting"), advice),
     }
 }

@@ -40,7 +40,7 @@ pub(super) async fn look(config: &Config, folder: Option<&Path>, patience: Durat
             checks.extend(clients::look(&postfix, config, Path::new(OPENDKIM)));
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let found = "there is no postconf on this machine, so nobody has looked";
+            let found = "postconf is not installed on this machine, so Postfix was not checked";
             checks.push(check.is(Level::Note, found, "run this command where Postfix runs"));
         }
         Err(error) => checks.push(check.fails(error, "run `postfix check`")),
@@ -84,7 +84,7 @@ impl Postfix {
         if certified.is_empty() {
             let check = Check { name: "Postfix", subject: "content_filter" };
             let advice = "give the certified port's smtpd `-o content_filter=fairpost:[ADDRESS]:PORT`: see docs/gateway.md";
-            checks.push(check.fails(format!("no port of master.cf leads mails to {gateway}"), advice));
+            checks.push(check.fails(format!("no service in master.cf routes mail to {gateway}"), advice));
         }
         let back = self.way_back(config.relay.address);
         for port in certified {
@@ -96,8 +96,8 @@ impl Postfix {
         }
         checks.push(self.circle(back, gateway, config));
         checks.extend(self.lost.iter().map(|(name, value)| {
-            let found = format!("{name} stands there twice, and \"{value}\" does not count");
-            let advice = format!("write all values of {name} into one line");
+            let found = format!("{name} is set twice, and \"{value}\" is overridden");
+            let advice = format!("put all values of {name} on one line");
             Check { name: "Postfix", subject: "main.cf" }.is(Level::Warning, found, &advice)
         }));
         checks
@@ -108,7 +108,9 @@ impl Postfix {
         let check = Check { name: "Postfix", subject: port };
         let transport = self.value(port, "content_filter").split(':').next().unwrap_or_default();
         match self.services.get(&format!("{transport}/unix")).map(String::as_str) {
-            Some("lmtp") => check.ok(format!("mails go to the gateway by {transport}")),
+            Some("lmtp") => {
+                check.ok(format!("mail is routed to the gateway through the transport {transport}"))
+            }
             found => {
                 let found =
                     found.map_or("is not in master.cf".to_owned(), |program| format!("runs {program}"));
@@ -124,8 +126,7 @@ impl Postfix {
         let keywords = self.value(port, "smtpd_discard_ehlo_keywords").to_lowercase();
         if !keywords.split([',', ' ']).any(|keyword| keyword == "dsn") {
             let advice = "`-o smtpd_discard_ehlo_keywords=dsn,silent-discard`";
-            let found =
-                "it offers delivery notices: senders would read \"delivered\" of a mail that was only sealed";
+            let found = "the port offers DSN: senders would get a \"delivered\" notice for a mail that was only sealed";
             return check.is(Level::Warning, found, advice);
         }
         let rules = ["smtpd_sender_restrictions", "smtpd_recipient_restrictions", "smtpd_relay_restrictions"];
@@ -134,11 +135,11 @@ impl Postfix {
                           signs in the sender's name";
             return check.is(
                 Level::Warning,
-                "whoever may send there can send in another customer's name",
+                "any user of this port can send in another customer's name",
                 advice,
             );
         }
-        check.ok("it takes mails from whom they say they are")
+        check.ok("the port checks the sender address against the login")
     }
 
     /// The way back takes what has grown by being sealed.
@@ -148,14 +149,15 @@ impl Postfix {
         let needed = in_.saturating_mul(GROWTH_PERCENT) / 100;
         // 0 stands for no limit.
         if out == 0 || (in_ > 0 && needed <= out) {
-            return check.ok(format!("{port} takes {in_} bytes, and {back} {out}"));
+            return check.ok(format!("{port} accepts {in_} bytes, and {back} {out}"));
         }
         let advice = format!(
             "`-o message_size_limit={}` for {port}, or a larger one for {back}",
             out * 100 / GROWTH_PERCENT
         );
-        let found =
-            format!("{port} takes {in_} bytes, which are {needed} when sealed, and {back} only {out}");
+        let found = format!(
+            "{port} accepts {in_} bytes, which grow to {needed} when sealed, but {back} accepts only {out}"
+        );
         check.fails(found, &advice)
     }
 
@@ -164,14 +166,17 @@ impl Postfix {
         let check = Check { name: "Postfix", subject: "relay.address" };
         let Some(back) = back else {
             let advice =
-                "master.cf needs a port of its own for what comes from the gateway: see docs/gateway.md";
-            return check.fails(format!("no port of master.cf is {}", config.relay.address), advice);
+                "master.cf needs a separate re-injection port for mail from the gateway: see docs/gateway.md";
+            return check
+                .fails(format!("no service in master.cf listens on {}", config.relay.address), advice);
         };
         if leads_to(self.value(back, "content_filter"), gateway) {
-            return check
-                .fails(format!("{back} leads mails to the gateway again"), "`-o content_filter=` for it");
+            return check.fails(
+                format!("mail loop: {back} routes mail back to the gateway"),
+                "`-o content_filter=` for it",
+            );
         }
-        check.ok(format!("{back} sends what the gateway hands it"))
+        check.ok(format!("{back} re-injects the gateway's mail without a loop"))
     }
 }
 

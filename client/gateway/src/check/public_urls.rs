@@ -35,18 +35,18 @@ async fn page(key: &str, address: &str, patience: Duration) -> Finding {
         Ok(url) if url.host_str().is_some() => url,
         _ => {
             return check
-                .fails(format!("{address:?} is no address"), "write it like https://pickup.example.org");
+                .fails(format!("{address:?} is not a URL"), "write it like https://pickup.example.org");
         }
     };
     let (host, port) = (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(443));
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let found = timeout(patience, tokio::net::lookup_host((bare, port))).await;
     if !found.is_ok_and(|found| found.is_ok_and(|found| found.count() > 0)) {
-        let advice = "enter it in the DNS, with the address of the web server before the gateway";
-        return check.fails(format!("nobody knows the name {host}"), advice);
+        let advice = "add a DNS record for it that points to the gateway's reverse proxy";
+        return check.fails(format!("the name {host} does not resolve"), advice);
     }
     if url.scheme() != "https" {
-        let advice = "put a web server with a certificate before the gateway, and write https://";
+        let advice = "put a reverse proxy with a TLS certificate in front of the gateway, and use https://";
         return check.is(Level::Warning, format!("{address} is not encrypted"), advice);
     }
     certificate(check, url, patience).await
@@ -69,22 +69,25 @@ async fn certificate(check: Check<'_>, url: Url, patience: Duration) -> Finding 
             })
             .last();
             let reason = reason.map_or_else(String::new, ToString::to_string);
-            let advice = "is the web server running, and is its certificate for this name, in time and from a known authority?";
+            let advice = "check that the reverse proxy is running, and that its certificate is for this name, \
+                          unexpired and from a trusted CA";
             return check.fails(format!("{url}: {reason}"), advice);
         }
     };
     if answer.status().is_server_error() {
         let found = format!("{url} answers {}", answer.status());
-        return check
-            .fails(found, "the web server runs, and does not reach the gateway: look at its configuration");
+        return check.fails(
+            found,
+            "the reverse proxy is running, but cannot reach the gateway: check its configuration",
+        );
     }
     let days = answer.extensions().get::<TlsInfo>().and_then(TlsInfo::peer_certificate).and_then(days_left);
     match days {
         Some(days) if days < SOON => {
-            let advice = "renew it; does what should renew it run (`systemctl list-timers`)?";
-            check.is(Level::Warning, format!("the certificate of {url} ends in {days} days"), advice)
+            let advice = "renew the certificate, and check that automatic renewal is running (`systemctl list-timers`)";
+            check.is(Level::Warning, format!("the certificate of {url} expires in {days} days"), advice)
         }
-        _ => check.ok(format!("{url} is reached, and its certificate holds")),
+        _ => check.ok(format!("{url} is reachable, and its certificate is valid")),
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             Ok(_) => check.is(
                 Level::Note,
                 "the service was not called",
-                "send yourself a mail with Fairpost-SMS to try it",
+                "send yourself a mail with Fairpost-SMS to test it",
             ),
             Err(error) => check.fails(format!("{error:#}"), "fix the table [sms]"),
         });
@@ -45,7 +45,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             )
         };
         checks.push(match ask.await {
-            Ok(()) => check.ok("its issuer answers; the client secret shows only at a login"),
+            Ok(()) => check.ok("the OpenID issuer answers; the client secret can only be tested by a login"),
             Err(error) => check
                 .fails(format!("{error:#}"), "recipients who need this login can't accept until it works"),
         });
@@ -61,8 +61,10 @@ fn profiles(config: &Config) -> Finding {
             .map_or(Ok(()), |clusters| check_days(config, &clusters))
     };
     match Brands::open(config).and_then(|_| days()) {
-        Ok(()) => check.ok("names, logos, links and deadlines can be used"),
-        Err(error) => check.fails(format!("{error:#}"), "the gateway does not start with this"),
+        Ok(()) => check.ok("names, logos, links and deadlines are valid"),
+        Err(error) => {
+            check.fails(format!("{error:#}"), "fix this setting: the gateway does not start with it")
+        }
     }
 }
 
@@ -72,7 +74,7 @@ fn texts(config: &Config) -> Vec<Finding> {
         Err(error) => {
             return vec![
                 Check { name: "texts", subject: "" }
-                    .fails(format!("{error:#}"), "the gateway does not start with this"),
+                    .fails(format!("{error:#}"), "fix this setting: the gateway does not start with it"),
             ];
         }
     };
@@ -80,7 +82,7 @@ fn texts(config: &Config) -> Vec<Finding> {
         let (missing, check) = (texts.missing(), Check { name: "texts", subject: texts.code() });
         let found =
             format!("{} texts are missing and shown in English, such as {}", missing.len(), missing.first()?);
-        Some(check.is(Level::Warning, found, "`fairpost-gateway texts` prints all"))
+        Some(check.is(Level::Warning, found, "`fairpost-gateway texts` prints all texts"))
     };
     catalog.iter().filter_map(finding).collect()
 }
@@ -95,15 +97,19 @@ async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
         }
     };
     if let Err(error) = timeout(patience, seal.check()).await.context("no answer in time").flatten() {
-        return check
-            .fails(format!("{error:#}"), "certificates wait until a seal can be made; nothing is lost");
+        return check.fails(
+            format!("{error:#}"),
+            "delivery certificates are delayed until sealing works again; nothing is lost",
+        );
     }
     let days = seal.expires().seconds().saturating_sub(fairpost::now().seconds()) / 86_400;
-    let found = format!("a trial seal by {:?} was made; its certificate has {days} days left", seal.name());
+    let found = format!("a test seal by {:?} succeeded; its certificate has {days} days left", seal.name());
     match settings.timestamp_url {
-        _ if days < SEAL_RENEWAL_DAYS => {
-            check.is(Level::Warning, found, "renew it: no certificate is written once it has expired")
-        }
+        _ if days < SEAL_RENEWAL_DAYS => check.is(
+            Level::Warning,
+            found,
+            "renew the seal's certificate: once it has expired, no delivery certificate is issued",
+        ),
         None => check.is(
             Level::Note,
             found,

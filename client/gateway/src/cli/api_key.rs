@@ -127,7 +127,11 @@ impl Remove {
         let is_removed = block_on(async {
             Ok(Database::open(&config.database()).await?.remove_api_key(&self.id).await?)
         })?;
-        anyhow::ensure!(is_removed, "there is no key {:?}: `fairpost-gateway api-key list` has all", self.id);
+        anyhow::ensure!(
+            is_removed,
+            "there is no key {:?}: `fairpost-gateway api-key list` lists all keys",
+            self.id
+        );
         Ok(Exit::Done)
     }
 }

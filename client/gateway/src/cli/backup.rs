@@ -15,8 +15,8 @@ const VERSION: u32 = 1;
 /// Copy database and files into a new directory, consistently, while the gateway runs.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway backup --out /var/lib/gateway-backups/monday\n\n\
-    The backup holds no key: keep gateway.key, the CAs and the configuration apart from it. Exits with 2 if a file \
-    that the database names is missing.")]
+                        The backup contains no keys: keep gateway.key, the CAs and the configuration separately. \
+                        Exits with 2 if a file that the database refers to is missing.")]
 pub(super) struct Backup {
     #[command(flatten)]
     config: Configured,

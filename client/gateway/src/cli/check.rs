@@ -12,8 +12,8 @@ use super::{Configured, Exit, block_on};
 /// Find what is wrong: configuration, keys, authorities, clusters, database, ports, names, certificates, Postfix.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway check --config gateway.toml\n\n\
-                        Run it as the gateway's user. It changes nothing, and each line says what to do. Exits with 2 if something is \
-                        to be mended.")]
+                        Run it as the gateway's user. It changes nothing, and each line says what to do. Exits \
+                        with 2 if something needs fixing.")]
 pub(super) struct Check {
     #[command(flatten)]
     config: Configured,

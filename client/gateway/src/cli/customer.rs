@@ -110,7 +110,7 @@ impl Export {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let identity = block_on(async { Gateway::open(config).await?.customers.stored(&address).await })?;
         let identity = identity
-            .with_context(|| format!("{address} has no identity here: one is made at the first mail"))?;
+            .with_context(|| format!("{address} has no identity here: one is created with the first mail"))?;
         create_secret(&self.out, identity.to_secret_text()?.as_bytes())?;
         let _ = writeln!(std::io::stderr(), "{}: the identity of {address}", self.out.display());
         Ok(Exit::Done)
@@ -133,8 +133,8 @@ impl Replace {
     fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let old = block_on(async { Gateway::open(config).await?.customers.replace(&address).await })?;
-        let old =
-            old.with_context(|| format!("{address} has no identity here: one is made at the first mail"))?;
+        let old = old
+            .with_context(|| format!("{address} has no identity here: one is created with the first mail"))?;
         print(&certificates(&old)?)?;
         let (address, ends) = (old.address(), old.chain()?.not_after());
         let _ = writeln!(

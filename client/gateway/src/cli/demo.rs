@@ -11,8 +11,9 @@ use super::{Exit, block_on};
 /// Try it out: all parts on this machine, with a cluster and a mail server of their own.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway demo\n\n\
-                        Needs fairpostd and fairpostctl beside this program, and uses Postfix if it is installed: a private one, with \
-                        its own configuration and queue, that only this machine reaches. Ctrl-C ends all of it.")]
+                        Needs fairpostd and fairpostctl in the same directory as this program, and uses Postfix \
+                        if it is installed: a private one, with its own configuration and queue, that only this \
+                        machine reaches. Ctrl-C stops everything.")]
 pub(super) struct Demo {
     /// Where all files go, and stay; it must be empty, or not exist [default: a temporary folder, removed at the end].
     #[arg(long, value_name = "DIR")]

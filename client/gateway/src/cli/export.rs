@@ -96,7 +96,7 @@ struct UsageReport {
 
 impl Usage {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        ensure!(self.month.as_deref().is_none_or(is_month), "--month takes a month such as 2026-03");
+        ensure!(self.month.as_deref().is_none_or(is_month), "--month requires a month such as 2026-03");
         let (config, owner) = (self.config.read()?, self.owner.as_deref().map(read_owner).transpose()?);
         let usage = block_on(Box::pin(async {
             Ok(Gateway::open(config).await?.store.usage(owner.as_ref(), self.month.as_deref()).await?)

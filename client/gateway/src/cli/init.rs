@@ -11,7 +11,8 @@ use super::output::print;
 /// Make keys and a configuration for a domain, and print the Postfix lines and DNS records.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway init --trust cluster.trust --ca ca example.org\n\n\
-    It overwrites nothing, and leaves Postfix as it is: the script install.sh that it writes changes that.")]
+                        It overwrites nothing, and leaves Postfix as it is: it writes a script, install.sh, that \
+                        configures Postfix.")]
 pub(super) struct Init {
     /// The customers' mail domain.
     domain: String,

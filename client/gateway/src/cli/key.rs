@@ -24,8 +24,9 @@ impl Subcommands {
 /// Make a key, and print its public part, for `recovery` in the configuration.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway key new --out gateway.key\n\n\
-                        The file is what `age-keygen` writes. Make a second one on another machine, keep it in a safe, and name its \
-                        public part in `recovery`: with it the provider opens what the first one would.")]
+                        The file has the format of `age-keygen`. Create a second key on another machine, keep it \
+                        in a safe, and put its public key in `recovery`: it can decrypt everything that the first \
+                        key can.")]
 pub(super) struct New {
     /// The file for the key; it must not exist. Only its owner may read it.
     #[arg(long, value_name = "FILE")]

@@ -27,7 +27,7 @@ use fairpost_gateway::{Config, config};
 
 /// The codes, for `--help`.
 const EXITS: &str =
-    "Exit codes: 0 done, or nothing is wrong; 1 error; 2 something is to be mended; 64 wrong usage.";
+    "Exit codes: 0 done, or nothing is wrong; 1 error; 2 something needs fixing; 64 wrong usage.";
 
 /// Certified mail from any mail program: takes mails from Postfix, seals them, and tells their senders what became of them.
 #[derive(Debug, Parser)]

@@ -77,7 +77,7 @@ impl Log {
 
 async fn told_to_stop() {
     if let Err(error) = interrupt::wait().await {
-        warn!(%error, "signals can't be heard");
+        warn!(%error, "cannot install signal handlers");
         return std::future::pending().await;
     }
     tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
@@ -86,6 +86,6 @@ async fn told_to_stop() {
 /// Tells systemd, if it has started this process.
 fn tell(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        warn!(%error, "the service manager can't be told anything");
+        warn!(%error, "cannot notify the service manager (sd_notify)");
     }
 }

@@ -9,8 +9,9 @@ use super::output::print;
 use super::{Arguments, Exit};
 
 /// What the manual says of variables that belong to no option.
-const ENVIRONMENT: &str = "Variables FAIRPOST_GATEWAY_… set keys of the configuration, with __ between table and key. TMPDIR names \
-                           the folder where long mails are kept while they are sealed [default: /tmp].";
+const ENVIRONMENT: &str = "Variables FAIRPOST_GATEWAY_… set keys of the configuration, with __ between table and \
+                           key. TMPDIR names the directory where large mails are buffered while they are sealed \
+                           [default: /tmp].";
 
 /// Print completions for a shell.
 #[derive(Debug, Args)]

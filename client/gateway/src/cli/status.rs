@@ -16,7 +16,7 @@ const VERSION: u32 = 1;
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost-gateway status --config gateway.toml --sender anna@example.org\n\n\
-                        Exits with 2 if tasks are overdue: then no gateway does them."
+                  Exits with 2 if tasks are overdue: no gateway is processing the queue then."
 )]
 pub(super) struct Status {
     #[command(flatten)]
@@ -119,7 +119,10 @@ impl From<Mail> for Shown {
 fn text(report: &Report) -> String {
     let stages = report.stages.iter().map(|Stage { stage, mails }| format!("{stage:<14} {mails:>9}\n"));
     let mut text: String = stages.collect();
-    text.push_str(&format!("\n{} tasks are left, {} of them overdue\n", report.tasks, report.tasks_overdue));
+    text.push_str(&format!(
+        "\n{} tasks are queued, {} of them overdue\n",
+        report.tasks, report.tasks_overdue
+    ));
     if report.tasks_failing > 0 {
         text.push_str(&format!(
             "{} tasks have failed and are being retried: the log says why\n",

@@ -162,13 +162,13 @@ impl Config {
         let io = |source| Error::Io { path: path.to_owned(), source };
         let size = std::fs::metadata(path).map_err(io)?.len();
         if size > MAX_FILE_BYTES {
-            let problem = format!("it has {size} bytes, at most {MAX_FILE_BYTES} are read");
+            let problem = format!("it has {size} bytes, the limit is {MAX_FILE_BYTES}");
             return Err(Error::Conflict { path: path.to_owned(), problem });
         }
         let text = armor::text(&std::fs::read(path).map_err(io)?);
         let ignored = platform::service_links(ENVIRONMENT).join(", ");
         if !ignored.is_empty() {
-            tracing::warn!(ignored, "variables that Kubernetes sets for a Service are no configuration");
+            tracing::warn!(ignored, "ignoring variables that Kubernetes sets for a Service");
         }
         let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
         let environment = environment.filter(|key| !platform::is_service_link(key.as_str())).split("__");
@@ -265,10 +265,12 @@ impl Config {
 
     fn conflict(&self) -> Option<String> {
         if self.clusters.iter().all(|cluster| cluster.weight == 0) {
-            return Some("no cluster has a weight above 0: name one in [[clusters]]".to_owned());
+            return Some("no cluster has a weight above 0: add one to [[clusters]]".to_owned());
         }
         if self.customers.is_empty() {
-            return Some("customers is empty: name the domains whose people may send".to_owned());
+            return Some(
+                "`customers` in the configuration is empty: list the domains whose users may send".to_owned(),
+            );
         }
         let is_customer =
             |name: &str| self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(name));
@@ -297,7 +299,7 @@ impl Config {
 
     fn profile_conflict(&self, profile: &Profile) -> Option<String> {
         if profile.reminders.as_ref().is_some_and(|reminders| reminders.len() > MAX_REMINDERS) {
-            return Some(format!("reminders has more than {MAX_REMINDERS} times"));
+            return Some(format!("reminders has more than {MAX_REMINDERS} entries"));
         }
         let factor = profile.factor.as_deref()?;
         match (factor, factor.strip_prefix("oidc:")) {
@@ -369,7 +371,7 @@ mod tests {
             ("[api]\nlisten = 'here'", "api"),
             ("[domains.'example.net']\ndays = 7", "not in `customers`"),
             ("[provider]\nkeep_content = true", "each customer's choice"),
-            ("[provider]\nreminders = ['soon']", "no time such as 3d"),
+            ("[provider]\nreminders = ['soon']", "not a duration such as 3d"),
             ("[domains.'example.org']\nfactor = 'sms'", "needs the table [sms]"),
             ("[provider]\nfactor = 'password'", "must be passphrase"),
             ("[evidence]\nkeep_days = 10", "less than keep_days"),
@@ -379,9 +381,9 @@ mod tests {
             assert!(error.contains(words) && error.contains("gateway.toml"), "{error}");
         }
         for (text, words) in [
-            (LEAST.replace("'Example.org'", ""), "customers is empty"),
+            (LEAST.replace("'Example.org'", ""), "`customers` in the configuration is empty"),
             (LEAST.replace(" }]", ", weight = 0 }]"), "no cluster has a weight above 0"),
-            (format!("{LEAST}# {}", "x".repeat(100_000)), "at most 65536 are read"),
+            (format!("{LEAST}# {}", "x".repeat(100_000)), "the limit is 65536"),
         ] {
             let error = read(text.as_bytes()).unwrap_err();
             assert!(error.contains(words), "{error}");

@@ -69,7 +69,8 @@ impl Customers {
     pub fn new(config: &Config, store: Store, vault: Vault, clusters: Arc<Clusters>) -> anyhow::Result<Self> {
         let longest =
             clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
-        let registrar = Registrar::new(&config.authority, vault, longest.context("no cluster is named")?);
+        let registrar =
+            Registrar::new(&config.authority, vault, longest.context("no cluster is configured")?);
         if config.submission.is_some() || config.api.is_some() {
             registrar.check(config, fairpost::now())?;
         }
@@ -90,7 +91,7 @@ impl Customers {
     async fn identity_at(&self, address: &Address, now: Timestamp) -> anyhow::Result<Arc<Identity>> {
         ensure!(
             self.config.is_customer(address),
-            "{address} is no customer's: see customers in the configuration"
+            "{address} is not in a customer domain: see `customers` in the configuration"
         );
         loop {
             if let Some(identity) = self.existing_at(address, now).await? {
@@ -119,7 +120,7 @@ impl Customers {
             if self.is_revoked(&cached).await {
                 if self.replace_stored(&stored, now).await? {
                     tracing::warn!(
-                        "the certificate of {} was revoked: it has a new identity",
+                        "the certificate of {} was revoked: the customer got a new identity",
                         stored.address
                     );
                 }

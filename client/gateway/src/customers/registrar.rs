@@ -33,7 +33,7 @@ impl Registrar {
     pub(super) fn check(&self, config: &Config, now: Timestamp) -> anyhow::Result<()> {
         for domain in &config.customers {
             let address = address::read(&format!("nobody@{domain}"));
-            let address = address.with_context(|| format!("{domain:?} is no domain of a mail address"))?;
+            let address = address.with_context(|| format!("{domain:?} is not a valid mail domain"))?;
             self.certify(&mut Identity::generate(address), now)?;
         }
         Ok(())
@@ -92,7 +92,7 @@ impl Registrar {
             // The authority ends earlier, and nothing that it issues can last longer.
             Err(ca::Error::Days { not_after, .. }) => {
                 let left = if not_after > now { days(now.distance(not_after)) } else { 0 };
-                ensure!(left > 0, "the authority in {} ended at {not_after}: make a new one", path.display());
+                ensure!(left > 0, "the CA in {} expired at {not_after}: create a new one", path.display());
                 if until.is_some_and(|until| {
                     until.plus(DAY) >= now.plus(Span::from_seconds(u64::from(left) * 86_400))
                 }) {

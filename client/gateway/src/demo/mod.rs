@@ -120,7 +120,7 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
             "\nAnna writes a certified mail:  http://{address}/anna\nBen reads his mail:            http://{address}/ben"
         ));
         tell(&format!("Anybody checks a certificate:  http://{}/verify", ports.pickup));
-        tell("\nCtrl-C ends it all.");
+        tell("\nCtrl-C stops everything.");
         pending().await
     };
     tokio::select! {
@@ -195,7 +195,7 @@ fn empty(folder: &Path) -> anyhow::Result<PathBuf> {
     let named = || folder.display().to_string();
     fs::create_dir_all(folder).with_context(named)?;
     if fairpost_api::platform::first_entry(folder).with_context(named)?.is_some() {
-        bail!("{} is not empty; choose another folder, or remove this one first", folder.display());
+        bail!("{} is not empty; choose another directory, or remove this one first", folder.display());
     }
     folder.canonicalize().with_context(named)
 }

@@ -115,7 +115,7 @@ async fn mailbox(State(desk): State<PageState>, Path(address): Path<String>) -> 
         &format!("Mailbox of {address}"),
         Some(3),
         &html! {
-            @if mails.is_empty() { p { "No mail yet. This page looks again by itself." } }
+            @if mails.is_empty() { p { "No mail yet. This page reloads automatically." } }
             @for (number, received) in mails.iter().rev() {
                 @if let Some(mail) = MessageParser::default().parse(&*received.mail) { (shown(*number, &mail)) }
             }

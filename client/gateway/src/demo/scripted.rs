@@ -24,9 +24,7 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
     tell("Anna presses \"send\" in her mail program. The gateway seals the mail, and it goes on to Ben.");
 
     let link = desk.mailboxes.find(BEN, |mail| word(mail, |word| word.contains("/m/"))).await;
-    tell(&format!(
-        "Ben finds a mail in his mailbox, which says nothing but who writes, and a link:\n  {link}"
-    ));
+    tell(&format!("Ben finds a mail in his mailbox, which shows only the sender and a link:\n  {link}"));
     let browser = Client::builder().redirect(redirect::Policy::none()).build()?;
     let page = browser.get(&link).send().await?.error_for_status()?.text().await?;
     ensure!(
@@ -56,7 +54,7 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
 
     let certificate = desk.mailboxes.find(ANNA, certificate).await;
     std::fs::write(folder.join("certificate.pdf"), certificate)?;
-    tell("Anna finds the certificate in her inbox. A court needs no server to judge it:");
+    tell("Anna finds the delivery certificate in her inbox. A court can verify it offline:");
     let mut judge = servers::command("fairpost")?;
     judge
         .args([

@@ -38,7 +38,7 @@ pub(super) async fn start(folder: &Path) -> anyhow::Result<Servers> {
     run(&mut control(&["key", "ceremony", "--dir", "cluster"])?).await?;
     let end = Instant::now() + PATIENCE;
     while !WORKS.contains(&control(&["health", "--dir", "cluster"])?.output().await?.status.code()) {
-        ensure!(Instant::now() < end, "expected a cluster that works within {PATIENCE:?}");
+        ensure!(Instant::now() < end, "the cluster did not become ready within {PATIENCE:?}");
         sleep(PAUSE).await;
     }
     Ok(Servers { _processes: processes })
@@ -89,5 +89,5 @@ fn free_base_port() -> anyhow::Result<u16> {
             return Ok(base);
         }
     }
-    bail!("found no eight free ports between 20000 and 32100")
+    bail!("could not find eight free ports between 20000 and 32100")
 }

@@ -65,7 +65,7 @@ pub(super) async fn write(
     parts: CertificateInputs,
 ) -> anyhow::Result<Option<Vec<u8>>> {
     let give_up = |error: &dyn std::fmt::Display| {
-        tracing::error!(exchange = case.exchange, %error, "there is no certificate");
+        tracing::error!(exchange = case.exchange, %error, "there is no delivery certificate");
         Ok(None)
     };
     let trust = match gateway.clusters.get(case.cluster) {
@@ -92,7 +92,7 @@ pub(super) async fn write(
             (Some(proof), Some(posting)) => Certificate::new(proof, &trust).posting(posting),
             (Some(proof), None) => Certificate::new(proof, &trust),
             (None, Some(posting)) => Certificate::of_posting(posting, &trust),
-            (None, None) => anyhow::bail!("a certificate needs a proof"),
+            (None, None) => anyhow::bail!("a delivery certificate requires a proof"),
         };
         certificate = certificate.texts(texts.certificate()).events(&events).provider(&provider);
         certificate = certificate.time_zone(&brand.certificate_zone).describe_mail();

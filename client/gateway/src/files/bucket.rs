@@ -159,7 +159,7 @@ fn read(place: &str) -> anyhow::Result<(rusty_s3::Bucket, String)> {
         match &*key {
             "endpoint" => endpoint = Some(Url::parse(&value).with_context(|| format!("endpoint {value:?}"))?),
             "region" => region = value.into_owned(),
-            _ => bail!("{key:?} is unknown: there are endpoint and region"),
+            _ => bail!("{key:?} is unknown: the known parameters are endpoint and region"),
         }
     }
     let (endpoint, style) = match endpoint {
@@ -167,7 +167,7 @@ fn read(place: &str) -> anyhow::Result<(rusty_s3::Bucket, String)> {
         None => (Url::parse(&format!("https://s3.{region}.amazonaws.com"))?, UrlStyle::VirtualHost),
     };
     let bucket = rusty_s3::Bucket::new(endpoint, style, name, region);
-    let bucket = bucket.map_err(|error| anyhow!("no bucket can be there: {error:?}"))?;
+    let bucket = bucket.map_err(|error| anyhow!("invalid bucket location: {error:?}"))?;
     let prefix = place.path().trim_matches('/');
     if prefix.is_empty() {
         return Ok((bucket, String::new()));

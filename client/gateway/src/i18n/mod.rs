@@ -72,7 +72,7 @@ impl Catalog {
             Ok(Texts { language: Arc::new(language), zone: TimeZone::UTC })
         });
         let languages: Arc<[Texts]> = languages.collect::<anyhow::Result<_>>()?;
-        let english = languages.first().context("there is no language")?.clone();
+        let english = languages.first().context("no language is available")?.clone();
         let catalog = Self { languages, default: english };
         Ok(Self { default: catalog.get(default).clone(), ..catalog })
     }
@@ -165,7 +165,8 @@ impl Language {
 
 /// Later sources override earlier ones.
 fn bundle(code: &str, sources: &[&str]) -> anyhow::Result<Bundle> {
-    let locale = code.parse().map_err(|_| anyhow!("its name is no language code, such as nl or pt-BR"))?;
+    let locale =
+        code.parse().map_err(|_| anyhow!("the file name is not a language code, such as nl or pt-BR"))?;
     let mut bundle = Bundle::new_concurrent(vec![locale]);
     // Isolation marks would end up in subjects, codes and addresses that people copy.
     bundle.set_use_isolating(false);
@@ -194,7 +195,7 @@ fn ids(source: &str) -> impl Iterator<Item = &str> {
 fn check_texts(own: &Bundle, source: &str) -> anyhow::Result<()> {
     let english = bundle("en", &[ENGLISH])?;
     for id in ids(source).filter(|id| !id.starts_with(CERTIFICATE_PREFIX)) {
-        ensure!(english.has_message(id), "there is no text {id:?}: `fairpost-gateway texts` lists all");
+        ensure!(english.has_message(id), "there is not a text {id:?}: `fairpost-gateway texts` lists all");
         let known = variables(&english, id)?;
         if let Some(unknown) = variables(own, id)?.difference(&known).next() {
             let known = known.iter().map(|name| format!("${name}")).collect::<Vec<_>>();
@@ -225,7 +226,7 @@ fn read_directory(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> 
         ensure!(path.metadata()?.len() <= MAX_FILE_BYTES, "{name} has more than {MAX_FILE_BYTES} bytes");
         let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
         let is_marked = [b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(*mark));
-        ensure!(is_marked || std::str::from_utf8(&bytes).is_ok(), "{name} is not UTF-8: save it as that");
+        ensure!(is_marked || std::str::from_utf8(&bytes).is_ok(), "{name} is not UTF-8: save it as UTF-8");
         files.insert(code.replace('_', "-"), armor::text(&bytes).replace("\r\n", "\n"));
     }
     Ok(files)

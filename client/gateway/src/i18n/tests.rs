@@ -69,7 +69,7 @@ fn mistakes_in_provider_files_are_named() {
         ("de.ftl", b"look-titel = a", "no text \"look-titel\""),
         ("de.ftl", b"invitation-subject = { $from }", "no variable $from; it has: $sender"),
         ("de.ftl", b"look-title = f\xfcr", "not UTF-8"),
-        ("my texts.ftl", b"look-title = a", "no language code"),
+        ("my texts.ftl", b"look-title = a", "not a language code"),
     ] {
         let error = open(&[(name, text)]).err().unwrap();
         assert!(error.contains(expected), "{error}");

@@ -47,7 +47,8 @@ pub fn run(setup: &Setup) -> anyhow::Result<String> {
     let (directory, now) = (&setup.directory, fairpost::now());
     let postmaster = address::read(&format!("postmaster@{}", setup.domain.trim().trim_end_matches('.')));
     let domain =
-        domain(&postmaster.with_context(|| format!("{:?} is no mail domain", setup.domain))?).to_owned();
+        domain(&postmaster.with_context(|| format!("{:?} is not a valid mail domain", setup.domain))?)
+            .to_owned();
     let cluster = trust::load(&setup.trust).with_context(|| setup.trust.display().to_string())?;
     if let Some(ca) = &setup.ca {
         ca::is_believed(&domain, ca, &cluster, now)
@@ -184,9 +185,10 @@ mod tests {
         let provider = Provider::new();
         let no_domain = Setup { domain: "a b\nrelayhost = x".to_owned(), ..setup(&provider, &provider) };
         let other = Provider::new();
-        for (setup, expected) in
-            [(no_domain, "no mail domain"), (setup(&provider, &other), "can't be used with this cluster")]
-        {
+        for (setup, expected) in [
+            (no_domain, "not a valid mail domain"),
+            (setup(&provider, &other), "can't be used with this cluster"),
+        ] {
             assert!(run(&setup).unwrap_err().to_string().contains(expected));
             assert!(!setup.directory.exists() && !setup.recovery_key.exists());
         }

@@ -32,8 +32,9 @@ pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> 
     if from.is_empty() || ReturnPath::parse(config, to).is_some() {
         return Ok(());
     }
-    let text =
-        format!("nobody reads mails to {to}: write to the person whom the certified mail is from or to");
+    let text = format!(
+        "nobody reads mail to {to}: write to the sender or the recipient of the certified mail instead"
+    );
     Err(Reply::new(550, "5.1.1", text))
 }
 
@@ -46,10 +47,10 @@ pub(super) async fn take(gateway: &Gateway, to: &str, report: Content) -> Reply 
     };
     match noted {
         Ok(true) => Reply::new(250, "2.0.0", "noted"),
-        Ok(false) => Reply::new(250, "2.0.0", "taken, and nothing is to be done"),
+        Ok(false) => Reply::new(250, "2.0.0", "accepted, no action needed"),
         Err(error) => {
-            tracing::error!("a report can't be noted now: {error:#}");
-            Reply::new(451, "4.3.0", "the report can't be noted just now")
+            tracing::error!("cannot store a bounce or DSN now: {error:#}");
+            Reply::new(451, "4.3.0", "cannot store the report now: try again later")
         }
     }
 }

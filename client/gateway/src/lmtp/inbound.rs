@@ -67,7 +67,7 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
         return Ok(mail);
     };
     if let Err(error) = sealed.check(&cluster.trust(), fairpost::now()) {
-        tracing::warn!(%error, "a sealed mail for a customer goes on as it came: its cluster would not take it");
+        tracing::warn!(%error, "forwarding a customer's sealed mail without a pickup link: its cluster would reject it");
         return Ok(mail);
     }
     let exchange = terms.exchange().to_string();

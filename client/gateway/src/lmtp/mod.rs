@@ -76,14 +76,13 @@ async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Endpoint) ->
         let mut stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be taken");
+                tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
         };
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
-            let text =
-                format!("{} connections are open, and no more are taken: try later", settings.connections);
+            let text = format!("too many connections ({} are open): try again later", settings.connections);
             // Whoever does not read it finds the connection closed.
             let _ = stream.write_all(&Reply::new(421, "4.3.2", text).to_bytes()).await;
             continue;
@@ -92,7 +91,7 @@ async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Endpoint) ->
         sessions.spawn(async move {
             let _place = place;
             if let Err(error) = session.run().await {
-                tracing::debug!(%error, "a connection from Postfix ended early");
+                tracing::debug!(%error, "a connection from Postfix closed unexpectedly");
             }
         });
     }

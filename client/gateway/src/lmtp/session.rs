@@ -105,11 +105,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         self.say(&Reply::new(220, "", greeting));
         let farewell = match self.talk().await {
             Ok(()) => Reply::new(221, "2.0.0", "bye"),
-            Err(End::Idle) => {
-                Reply::new(421, "4.4.2", format!("nothing came for {} seconds", self.settings.idle_seconds))
-            }
-            Err(End::Stopping) => Reply::new(421, "4.3.2", "the gateway is being stopped: try again"),
-            Err(End::Faults) => Reply::new(421, "4.7.0", "too many commands were wrong"),
+            Err(End::Idle) => Reply::new(
+                421,
+                "4.4.2",
+                format!("timeout: no input for {} seconds", self.settings.idle_seconds),
+            ),
+            Err(End::Stopping) => Reply::new(421, "4.3.2", "the gateway is shutting down: try again"),
+            Err(End::Faults) => Reply::new(421, "4.7.0", "too many invalid commands"),
             Err(End::Gone(error)) => return Err(error),
         };
         self.say(&farewell);
@@ -120,7 +122,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     async fn talk(&mut self) -> Result<(), End> {
         loop {
             let Some(line) = self.line().await? else {
-                self.fault(500, "5.5.2", format!("a command has at most {MAX_LINE} bytes"))?;
+                self.fault(
+                    500,
+                    "5.5.2",
+                    format!("line too long: a command may have at most {MAX_LINE} bytes"),
+                )?;
                 continue;
             };
             match Request::parse(&mut line.iter()) {
@@ -128,9 +134,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 Ok(Request::Data) => self.data().await?,
                 Ok(request) => self.command(request)?,
                 Err(Fault::UnknownCommand) if is_xforward(&line) => self.forwarded(&line),
-                Err(Fault::UnknownCommand) => self.fault(500, "5.5.1", "there is no such command")?,
+                Err(Fault::UnknownCommand) => self.fault(500, "5.5.1", "unknown command")?,
                 Err(Fault::InvalidRecipientAddress) => {
-                    let text = "certified mail needs a recipient's address in plain letters, such as ben@example.org";
+                    let text =
+                        "certified mail requires a recipient address in ASCII, such as ben@example.org";
                     self.conclude(&Reply::new(553, "5.1.3", text));
                 }
                 Err(error) => self.fault(501, "5.5.4", error.to_string())?,
@@ -166,15 +173,17 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 self.say(&Reply::new(250, "2.0.0", "ok"));
             }
             Request::Noop { .. } => self.say(&Reply::new(250, "2.0.0", "ok")),
-            Request::Vrfy { .. } => self.say(&Reply::new(252, "2.1.5", "send, and it will be seen")),
-            other => self.fault(502, "5.5.1", format!("{} is not offered", other.name()))?,
+            Request::Vrfy { .. } => {
+                self.say(&Reply::new(252, "2.1.5", "cannot verify the address, but will accept the mail"))
+            }
+            other => self.fault(502, "5.5.1", format!("{} is not supported", other.name()))?,
         }
         Ok(())
     }
 
     fn begin(&mut self, from: &MailFrom<Cow<'_, str>>) -> Result<Reply, Reply> {
         if self.envelope.is_some() {
-            return Err(Reply::new(503, "5.5.1", "one mail at a time"));
+            return Err(Reply::new(503, "5.5.1", "nested MAIL command"));
         }
         let limit = self.limit(&from.address);
         if from.size as u64 > limit {
@@ -199,10 +208,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
 
     fn add(&mut self, to: &str) -> Result<(), Reply> {
         let Some(envelope) = &mut self.envelope else {
-            return Err(Reply::new(503, "5.5.1", "first say who sends"));
+            return Err(Reply::new(503, "5.5.1", "send MAIL FROM first"));
         };
         if envelope.to.len() >= self.settings.recipients {
-            let text = format!("{} recipients at a time: try the others again", self.settings.recipients);
+            let text = format!(
+                "too many recipients, the limit is {}: send the others again",
+                self.settings.recipients
+            );
             return Err(Reply::new(452, "4.5.3", text));
         }
         if self.door == Endpoint::Submission && !bounce::is_for_gateway(&self.gateway.config, to) {
@@ -218,10 +230,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     async fn data(&mut self) -> Result<(), End> {
         let Some(envelope) = self.envelope.take().filter(|envelope| !envelope.to.is_empty()) else {
             // Postfix sends the command before it has heard that all recipients were refused.
-            self.say(&Reply::new(503, "5.5.1", "there is no recipient"));
+            self.say(&Reply::new(503, "5.5.1", "no valid recipients"));
             return Ok(());
         };
-        self.say(&Reply::new(354, "", "go on, and end with a line that is a dot"));
+        self.say(&Reply::new(354, "", "end data with <CR><LF>.<CR><LF>"));
         let limit = self.limit(&envelope.from);
         let mut mail = match self.receive(limit).await? {
             Ok(mail) => mail,
@@ -242,7 +254,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 code = answer.code,
                 status = answer.status,
                 answer = answer.text,
-                "a mail was answered"
+                "replied to a submitted mail"
             );
             self.conclude(&answer);
             // The next one may take a while, and this one is decided.
@@ -369,6 +381,6 @@ fn too_large(size: u64, limit: u64) -> Reply {
 }
 
 fn no_room(error: &io::Error) -> Reply {
-    tracing::error!(%error, "a mail finds no room");
-    Reply::new(452, "4.3.1", "the gateway has no room for this mail just now")
+    tracing::error!(%error, "cannot spool an incoming mail");
+    Reply::new(452, "4.3.1", "the gateway has insufficient storage for this mail just now")
 }

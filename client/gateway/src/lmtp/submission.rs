@@ -41,7 +41,7 @@ impl From<Refusal> for Reply {
     fn from(refusal: Refusal) -> Self {
         let Status { code, enhanced } = refusal.status();
         if let Refusal::Later(error) = &refusal {
-            tracing::error!("a mail can't be certified now: {error:#}");
+            tracing::error!("cannot certify a mail now: {error:#}");
         }
         Self::new(code, enhanced, refusal.to_string())
     }

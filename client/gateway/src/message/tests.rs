@@ -106,8 +106,8 @@ async fn unusable_identity_settings_are_named() {
         ("logo = 'huge.png'", "more than 100 kB"),
         ("logo = 'svg.png'", "SVG"),
         ("name = \"Bank\\u202e\"", "direction mark"),
-        ("color = 'red;x:y'", "no colour"),
-        ("legal_url = 'javascript:alert(1)'", "no https:// URL"),
+        ("color = 'red;x:y'", "not a colour"),
+        ("legal_url = 'javascript:alert(1)'", "not an https:// URL"),
         ("time_zone = 'Mars/Olympus'", "time_zone"),
         ("days = 400", "allow 1 to 90 days"),
     ] {

@@ -127,7 +127,7 @@ impl FromStr for Delay {
         let minutes = Self::UNITS.into_iter().find_map(read).filter(|minutes| *minutes > 0);
         minutes
             .map(|minutes| Self { minutes })
-            .ok_or_else(|| format!("{text:?} is no time such as 3d, 12h or 30m"))
+            .ok_or_else(|| format!("{text:?} is not a duration such as 3d, 12h or 30m"))
     }
 }
 

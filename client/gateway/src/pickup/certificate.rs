@@ -32,7 +32,10 @@ async fn file(visit: &Visit) -> Result<Response, ReadError> {
         return Err(ReadError::Stranger);
     }
     let pdf = certificate(visit).await.unwrap_or_else(|error| {
-        tracing::warn!(exchange = visit.delivery.exchange, "a recipient's certificate is delayed: {error:#}");
+        tracing::warn!(
+            exchange = visit.delivery.exchange,
+            "cannot create a recipient's delivery certificate now: {error:#}"
+        );
         None
     });
     let Some(pdf) = pdf else {

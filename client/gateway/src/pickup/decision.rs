@@ -62,13 +62,13 @@ async fn send(visit: &Visit) -> anyhow::Result<Response> {
                     return Ok(landing::go(visit, ""));
                 }
                 Err(error @ smtp::Error::Permanent(_)) => {
-                    tracing::warn!(%error, "a code could not be sent");
+                    tracing::warn!(%error, "cannot mail a one-time code to a recipient");
                     metrics::code_bounced();
                     gateway.store.mark_code_bounced(&return_id).await?;
                     return Ok(landing::answer(visit, StatusCode::SERVICE_UNAVAILABLE, None).await);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a code could not be sent");
+                    tracing::warn!(%error, "cannot mail a one-time code to a recipient");
                     codes.take_back(link).await?;
                     (StatusCode::SERVICE_UNAVAILABLE, texts.get("code-unsent"))
                 }

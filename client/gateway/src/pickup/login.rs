@@ -112,7 +112,7 @@ async fn finish(
     visit.reader.choose(&language);
     let (provider, claims) = provider(&visit)?;
     let name = match callback.code.as_str() {
-        "" => Err(LoginError::Invalid(anyhow::anyhow!("the provider gave no code"))),
+        "" => Err(LoginError::Invalid(anyhow::anyhow!("the OpenID provider returned no authorization code"))),
         grant => provider.finish_login(&redirect_uri(pickup), grant, &secrets, claims).await,
     };
     let name = match name {

@@ -78,12 +78,12 @@ impl Pickup {
     async fn new(gateway: Arc<Gateway>, outside: Box<dyn Backends>) -> anyhow::Result<Arc<Self>> {
         let settings = gateway.config.pickup.clone().context("the configuration has no table [pickup]")?;
         let (_, place) =
-            settings.url.split_once("://").context("pickup.url begins with https:// or http://")?;
+            settings.url.split_once("://").context("pickup.url must begin with https:// or http://")?;
         let base = place.find('/').and_then(|path| place.get(path..)).unwrap_or_default();
         let base = base.trim_end_matches('/').to_owned();
         ensure!(
             !base.contains(['{', '}', '*', '?', '#', '"', ';']),
-            "pickup.url has characters in its path that no address needs"
+            "pickup.url has unsupported characters in its path"
         );
         Ok(Arc::new(Self { gateway, settings, base, outside }))
     }

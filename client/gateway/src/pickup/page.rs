@@ -59,7 +59,7 @@ pub(super) fn fault(reader: &Reader, status: StatusCode, id: &str) -> Response {
 
 /// The same for a fault of this service, which its operators find in the log.
 pub(super) fn failure(reader: &Reader, error: &anyhow::Error) -> Response {
-    tracing::error!(error = format!("{error:#}"), "a page could not be made");
+    tracing::error!(error = format!("{error:#}"), "cannot render a pickup page");
     fault(reader, StatusCode::INTERNAL_SERVER_ERROR, "fault-ours")
 }
 

@@ -87,7 +87,7 @@ pub(super) fn answer(visit: &Visit, result: Result<Response, ReadError>) -> Resp
         Err(ReadError::Mail(OpenError::Fraud)) => {
             tracing::warn!(
                 exchange = visit.delivery.exchange,
-                "a sender locked something else than it signed"
+                "sender fraud: the sealed content differs from what the sender signed"
             );
             note(visit, StatusCode::OK, "fault-fraud", &fraud::keep(visit))
         }

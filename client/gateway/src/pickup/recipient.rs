@@ -56,7 +56,7 @@ pub(super) enum DecisionOutcome {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenError {
     /// The sender has locked something else than it signed.
-    #[error("the sender locked something else than it signed")]
+    #[error("the sealed content differs from what the sender signed")]
     Fraud,
     /// The sealed mail is not kept any more.
     #[error("the sealed mail is gone")]
@@ -104,7 +104,7 @@ async fn decide(
         {
             tracing::warn!(
                 exchange = delivery.exchange,
-                "a recipient's answer was rejected: {}",
+                "the cluster rejected a recipient's acceptance or refusal: {}",
                 rejection.message
             );
             let store = &pickup.gateway.store;
@@ -114,10 +114,12 @@ async fn decide(
             return Ok(DecisionOutcome::CertificateRejected);
         }
         Err(VerdictError::Client(error)) if error.is_retryable() => {
-            tracing::warn!(exchange = delivery.exchange, %error, "a recipient's answer has not reached the cluster");
+            tracing::warn!(exchange = delivery.exchange, %error, "a recipient's acceptance or refusal did not reach the cluster");
             return undecided(pickup, delivery, DecisionOutcome::Unreachable).await;
         }
-        Err(error) => return Err(error).context("the cluster does not take a recipient's answer"),
+        Err(error) => {
+            return Err(error).context("the cluster does not accept a recipient's acceptance or refusal");
+        }
     };
     let store = &pickup.gateway.store;
     store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
@@ -173,7 +175,7 @@ async fn identity(
         let key = identity.verifying_key();
         let certificate =
             ca::issue_authenticated(&authority, identity.address(), &key, &authentication, days, now)
-                .with_context(|| format!("the pick-up authority in {}", authority.display()))?;
+                .with_context(|| format!("the pickup CA in {}", authority.display()))?;
         identity.install(&certificate, now)?;
         anyhow::Ok(identity)
     });
@@ -207,7 +209,7 @@ pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<
 
 /// Opens a mail that was accepted: its content, byte for byte, ready to be read from its start.
 pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, OpenError> {
-    let token = delivery.token.as_deref().context("there is no token yet")?;
+    let token = delivery.token.as_deref().context("the cluster has not released the mail yet")?;
     let token = Token::parse(token).context("a token in the database")?;
     let (mail, identity) = accepted(pickup, delivery).await?;
     let opened = spawn_blocking(move || unlock(mail, &identity, &token));
@@ -216,7 +218,7 @@ pub(super) async fn open(pickup: &Pickup, delivery: &Delivery) -> Result<Spool, 
 
 fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenError> {
     let lock = mail.lock_for(identity.sealing_key()).context("the lock of a stored mail")?;
-    let mut content = Spool::new().context("no room for the mail")?;
+    let mut content = Spool::new().context("no temporary disk space for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
         Ok(_) => {}
         Err(sealed::Error::Garbage(_)) => return Err(OpenError::Fraud),

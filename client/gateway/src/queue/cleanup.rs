@@ -47,7 +47,10 @@ pub(super) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
         for mail in &mails {
             // It needs no content, so a seal that is down keeps none beyond its time.
             if let Err(error) = evidence::certificate_without_content(gateway, mail).await {
-                tracing::warn!(mail = mail.id, "its certificate is written when it is asked for: {error:#}");
+                tracing::warn!(
+                    mail = mail.id,
+                    "the delivery certificate will be created on request: {error:#}"
+                );
             }
             store.archive(mail).await?;
         }

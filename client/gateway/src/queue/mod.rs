@@ -105,7 +105,7 @@ async fn take(gateway: &Gateway, limit: usize) -> Vec<(LeasedTask, Option<Mail>)
     // What was taken by then comes again once its lease is over.
     timeout(TAKE_TIMEOUT, taking).await.context("the database does not answer").flatten().unwrap_or_else(
         |error| {
-            tracing::error!(%error, "the store gives no tasks");
+            tracing::error!(%error, "cannot fetch tasks from the database");
             Vec::new()
         },
     )
@@ -116,7 +116,7 @@ async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
     let (began, task) = (Instant::now(), &taken.task);
     let done = tokio::select! {
         done = timeout(LIMIT, Box::pin(perform(&gateway, task, mail))) => {
-            done.context("it took too long").and_then(|done| done)
+            done.context("the task timed out").and_then(|done| done)
         }
         never = keep(&gateway, &taken) => match never {},
     };
@@ -132,7 +132,7 @@ async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
     };
     if let Err(error) = written {
         // It is done again once its lease is over.
-        tracing::error!(mail = task.mail(), task = task.kind(), %error, "what came of a task can't be stored");
+        tracing::error!(mail = task.mail(), task = task.kind(), %error, "cannot store the result of a task");
     }
 }
 
@@ -141,7 +141,7 @@ async fn keep(gateway: &Gateway, taken: &LeasedTask) -> Infallible {
     loop {
         sleep(Duration::from_millis(LEASE.millis()) / 3).await;
         if let Err(error) = gateway.store.renew(taken, fairpost::now()).await {
-            tracing::warn!(mail = taken.task.mail(), %error, "a task can't be kept: another gateway may do it as well");
+            tracing::warn!(mail = taken.task.mail(), %error, "cannot renew a task's lease: another gateway may run it as well");
         }
     }
 }

@@ -77,12 +77,12 @@ impl<'g> VerdictQuery<'g> {
             && gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?
             && let Err(error) = evidence::take_posting(gateway, mail, cluster, identity, header).await
         {
-            tracing::warn!(mail = mail.id, "the certificate lacks the proof of posting: {error:#}");
+            tracing::warn!(mail = mail.id, "the delivery certificate lacks the proof of posting: {error:#}");
         }
         let ended = Mail { stage: stage(report.verdict, &current.detail), ..current };
         // The verdict is not held back for a seal. The notification tries again until there is one.
         if let Err(error) = evidence::store_certificates(gateway, &ended).await {
-            tracing::warn!(mail = mail.id, "the certificate is delayed: {error:#}");
+            tracing::warn!(mail = mail.id, "the delivery certificate is delayed: {error:#}");
         }
         if files.are_far() {
             files.remove(&mail.header_file()).await?;

@@ -38,7 +38,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
     match gateway.relay.send(Some(&from), &mail.recipient, reminder).await {
         Ok(()) => store.record(&mail.exchange, Step::Reminded, &detail).await?,
         Err(smtp::Error::Permanent(reason)) => {
-            tracing::warn!(mail = mail.id, reason, "a reminder was refused")
+            tracing::warn!(mail = mail.id, reason, "Postfix refused a reminder")
         }
         Err(error) => return Err(error.into()),
     }

@@ -36,10 +36,10 @@ const KEPT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It never will.
-    #[error("refused for good: {0}")]
+    #[error("refused permanently: {0}")]
     Permanent(String),
     /// It may later.
-    #[error("not taken: {0}")]
+    #[error("deferred: {0}")]
     Temporary(String),
 }
 

@@ -214,7 +214,7 @@ impl Database {
         if is_stale {
             let mut current = self.0.pool.lock().unwrap_or_else(PoisonError::into_inner);
             if Arc::ptr_eq(&current, pool) {
-                tracing::warn!("PostgreSQL is silent or read-only: reconnecting");
+                tracing::warn!("PostgreSQL is unresponsive or read-only: reconnecting");
                 let address = AnyConnectOptions::clone(&pool.connect_options());
                 *current = Arc::new(pool.options().clone().connect_lazy_with(address));
             }

@@ -133,5 +133,8 @@ fn protocol(row: &AnyRow, column: &'static str) -> Result<Protocol> {
 }
 
 fn unreadable(column: &'static str) -> Error {
-    Error::ColumnDecode { index: column.to_owned(), source: "another version wrote it".into() }
+    Error::ColumnDecode {
+        index: column.to_owned(),
+        source: "it was written by another version of the gateway".into(),
+    }
 }

@@ -104,7 +104,7 @@ impl Database {
 
     /// Closes a snapshot, so that its one file holds all of it.
     pub(crate) async fn close_snapshot(self) -> anyhow::Result<()> {
-        ensure!(self.checkpoint().await?, "another process reads the backup's database");
+        ensure!(self.checkpoint().await?, "another process is reading the backup's database");
         self.close().await;
         Ok(())
     }

@@ -38,7 +38,10 @@ impl WebhookClient {
                 .ok()
                 .filter(|url| url.has_host() && url.path() == "/" && url.query().is_none());
             url.with_context(|| {
-                format!("api.internal_webhooks: {text:?} has to be scheme, host and port alone, as in \"http://crm.internal:8080\"")
+                format!(
+                    "api.internal_webhooks: {text:?} must consist of scheme, host and port only, as in \
+                         \"http://crm.internal:8080\""
+                )
             })
         };
         let client = || -> ClientBuilder {
@@ -61,19 +64,21 @@ impl WebhookClient {
     /// Why none may, in a sentence for whoever named the address.
     pub(super) fn client(&self, url: &str) -> Result<(&Client, Url), String> {
         if url.len() > LONGEST {
-            return Err(format!("The address has {} bytes; at most {LONGEST} are taken.", url.len()));
+            return Err(format!("The URL has {} bytes; the limit is {LONGEST}.", url.len()));
         }
         let url = Url::parse(url).map_err(|error| {
-            format!("This is no address ({error}). Give one such as https://example.org/fairpost.")
+            format!("This is not a valid URL ({error}). Give one such as https://example.org/fairpost.")
         })?;
         if !url.username().is_empty() || url.password().is_some() {
-            return Err("Leave out user name and password: the signature shows who calls.".to_owned());
+            return Err(
+                "Leave out user name and password: the signature authenticates the gateway.".to_owned()
+            );
         }
         if self.internal.iter().any(|allowed| allowed.origin() == url.origin()) {
             return Ok((&self.to_internal, url));
         }
         if url.scheme() != "https" {
-            return Err("Only addresses with https:// are called.".to_owned());
+            return Err("The URL must begin with https://.".to_owned());
         }
         // No name is resolved for these.
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);

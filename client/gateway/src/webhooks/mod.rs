@@ -97,7 +97,7 @@ impl Webhooks {
                         tracing::error!(
                             error = format!("{error:#}"),
                             event = call.event,
-                            "a webhook was not called"
+                            "a webhook delivery failed"
                         );
                     }
                 }));
@@ -141,7 +141,7 @@ impl Webhooks {
         self.endpoints.note_failure(&endpoint.id, &failure.reason, now).await?;
         let since = endpoint.failing.unwrap_or(now);
         if failure.is_gone || now >= since.plus(LONGEST_FAILURE) {
-            tracing::info!(webhook = endpoint.id, reason = failure.reason, "a webhook is switched off");
+            tracing::info!(webhook = endpoint.id, reason = failure.reason, "a webhook endpoint was disabled");
             return Ok(self.endpoints.disable(&endpoint.id, now).await?);
         }
         let pause = PAUSES.get(call.tries as usize).map(|pause| {
@@ -198,7 +198,7 @@ impl Webhooks {
         }
         let pause = response.headers().get(RETRY_AFTER).and_then(|pause| pause.to_str().ok()?.parse().ok());
         let advice = if status.is_redirection() {
-            ": redirects are not followed, so name the new address"
+            ": redirects are not followed, so register the new URL"
         } else {
             ""
         };

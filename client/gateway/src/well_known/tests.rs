@@ -107,7 +107,10 @@ async fn what_is_no_answer_is_not_taken() {
     for (routes, words) in [
         (Router::new().fallback(get(|| async { StatusCode::INTERNAL_SERVER_ERROR })), "500"),
         (Router::new().fallback(get(|| async { "Welcome!" })), "the card"),
-        (Router::new().fallback(get(move || async { card })), "it gives the card of carol@example.net"),
+        (
+            Router::new().fallback(get(move || async { card })),
+            "the directory returned the card of carol@example.net",
+        ),
         (Router::new().fallback(get(|| async { "x".repeat(1024 * 1024) })), "more than 65536 bytes"),
         (
             Router::new()

@@ -17,9 +17,7 @@ const MOST: u64 = 100 * 366 * 86_400;
 /// A length of time: a number and a unit, in any letter case, with or without a blank between them.
 pub(crate) fn span(text: &str) -> Result<Span, String> {
     let expected = || {
-        format!(
-            "{text:?} is no length of time; expected a number and a unit, such as 12h, 14d, 2w or 14 days"
-        )
+        format!("{text:?} is not a duration; expected a number and a unit, such as 12h, 14d, 2w or 14 days")
     };
     let written = text.trim();
     let digits = written.find(|char: char| !char.is_ascii_digit()).unwrap_or(written.len());

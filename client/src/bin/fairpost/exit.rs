@@ -7,8 +7,9 @@ use fairpost::{client, pades, sealed_mail};
 use fairpost_proto::{evidence, misconduct, posting, proof, verify};
 
 /// The codes, for `--help`.
-pub(crate) const HELP: &str = "Exit codes: 0 yes, 1 error, 3 no quorum, 4 evidence invalid, 5 valid but content not \
-                               shown, 6 the sender's fraud is proved, 64 wrong usage, 75 nobody reached: try again.";
+pub(crate) const HELP: &str = "Exit codes: 0 success, 1 error, 3 no quorum, 4 evidence invalid, 5 valid but \
+                               content not shown, 6 the sender's fraud is proved, 64 wrong usage, 75 no server \
+                               reachable: try again.";
 
 /// How the command ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -133,7 +133,7 @@ pub(crate) fn open(path: &Path) -> anyhow::Result<Box<dyn Read>> {
 /// That at most one of the two is read from standard input: nothing would be left there for the other.
 pub(crate) fn not_both(first: &Path, second: &Path) -> Result<(), Usage> {
     if is_dash(first) && is_dash(second) {
-        let message = "two things can't both come from standard input: give the name of a file for one";
+        let message = "only one input can come from standard input: give a file name for the other";
         return Err(Usage(message.to_owned()));
     }
     Ok(())
@@ -144,7 +144,7 @@ pub(crate) fn not_in_place(output: &Path, inputs: &[&Path]) -> Result<(), Usage>
     let Some(place) = regular(output, io::stdout()) else { return Ok(()) };
     match inputs.iter().find(|input| regular(input, io::stdin()) == Some(place)) {
         Some(input) => Err(Usage(format!(
-            "the result would take the place of {}, which it is made from: write it to another file",
+            "the output would overwrite its input, {}: write it to another file",
             shown(input)
         ))),
         None => Ok(()),
@@ -182,7 +182,7 @@ fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     if read.is_err()
         && let Some(found) = head().filter(|found| *found != expected)
     {
-        bail!("{}: expected {expected}, and this is {found}", path.display());
+        bail!("{}: expected {expected}, but this is {found}", path.display());
     }
     read.with_context(|| path.display().to_string())
 }
@@ -235,7 +235,8 @@ impl Output {
     /// For what no terminal can show: complains before anything is done.
     pub(crate) fn not_to_a_terminal(&self) -> anyhow::Result<()> {
         if self.file().is_none() && io::stdout().is_terminal() {
-            let message = "this is not for a terminal: give --output FILE, or redirect standard output";
+            let message =
+                "refusing to write this to a terminal: give --output FILE, or redirect standard output";
             return Err(Usage(message.to_owned()).into());
         }
         Ok(())

@@ -58,9 +58,9 @@ pub(crate) enum Subcommands {
     },
     /// Put the certificate that a CA has issued into your identity.
     #[command(
-        after_help = "Examples:\n  fairpost identity install anna.id anna.crt\n  fairpost identity install --cluster \
-                      cluster.trust anna.id anna.cer issuer.cer\n\n\
-                      If the certificate is not taken, the identity keeps the one that it has."
+        after_help = "Examples:\n  fairpost identity install anna.id anna.crt\n  fairpost identity install \
+                      --cluster cluster.trust anna.id anna.cer issuer.cer\n\n\
+                      If the certificate is rejected, the identity keeps its current one."
     )]
     Install {
         /// The trust file of a cluster that must believe the certificate. Of the one in FAIRPOST_CLUSTER it is only said whether it
@@ -111,7 +111,7 @@ impl Subcommands {
                 print(&held.card(now).with_context(|| identity.display().to_string())?)?;
                 // Else its reader would be the first to learn it.
                 if let Some(problem) = held.standing(None, now).problem {
-                    say!("Others will not believe this card: {}. {}.", problem.found, problem.advice);
+                    say!("Others will not trust this card: {}. {}.", problem.found, problem.advice);
                 } else if let Some(Err(why)) =
                     exported_cluster().map(|cluster| check::believed(&held, &cluster, now))
                 {
@@ -137,14 +137,15 @@ impl Subcommands {
                 }
                 if let Some(before) = certified.address_before {
                     say!(
-                        "The certificate writes the address so, and no longer {before}: make a new card (`fairpost identity card`)."
+                        "The certificate spells the address this way, and no longer as {before}: make a new card \
+                         (`fairpost identity card`)."
                     );
                 }
                 if let Some(issuer) = certified.unproven_issuer {
                     say!(
-                        "Nobody has checked its signature, since the certificate of its issuer, {issuer:?}, was not there. Unless your \
-                         cluster names that authority itself, ask for its certificate, and install that as well. `fairpost identity \
-                         check --cluster FILE {}` tells.",
+                        "Its signature was not verified, because the certificate of its issuer, {issuer:?}, is \
+                         missing. Unless your cluster trusts that CA directly, ask for its certificate, and \
+                         install that as well. To find out, run `fairpost identity check --cluster FILE {}`.",
                         identity.display()
                     );
                 }
@@ -163,7 +164,8 @@ fn read_address(typed: &str) -> Result<Address, Usage> {
     }
     if address.as_str().bytes().any(|byte| byte.is_ascii_uppercase()) {
         say!(
-            "Your authority must certify {address} with these capitals: clusters of level 1 compare it letter by letter."
+            "Your CA must certify {address} with exactly this letter case: clusters at feature level 1 compare \
+             addresses case-sensitively."
         );
     }
     Ok(address)
@@ -194,7 +196,9 @@ fn certify(
             Err(error @ CertifyError::NotBelieved { .. }) => error.to_string(),
             certified => return Ok(certified?),
         },
-        Err(error) => format!("the cluster was not asked about: {}", crate::exit::text(&error)),
+        Err(error) => {
+            format!("the certificate was not checked against the cluster: {}", crate::exit::text(&error))
+        }
     };
     let certified = identity.certify(bundle, None, now)?;
     say!("FAIRPOST_CLUSTER is {}: {why}.", cluster.display());

@@ -105,7 +105,7 @@ impl Pdf {
         let pdf = match mail.map(|mail| certificate.write_with_mail(mail.part()?)) {
             Some(Err(certificate::Error::TooLong)) => {
                 say!(
-                    "The sealed mail is too long to be in the certificate: forward it separately, for \
+                    "The sealed mail is too large to embed in the certificate: forward it separately, for \
                      `fairpost verify --mail`."
                 );
                 certificate.write()?
@@ -123,8 +123,8 @@ impl Pdf {
         let Some(path) = &self.opening else { return Ok(None) };
         let mut found = opening::find(open(path)?, exchange).with_context(|| shown(path))?;
         if found.size()? > MAX_SEALED as u64 {
-            let message = "the opening is too long to be in a certificate: leave out --opening, and give \
-                           it to `fairpost verify`";
+            let message = "the opening is too large to embed in a certificate: leave out --opening, and give it \
+                           to `fairpost verify`";
             return Err(Usage(message.to_owned()).into());
         }
         let mut bytes = Vec::new();

@@ -20,9 +20,11 @@ use crate::trust_cache::CachingClient;
 /// Get the proof of when you posted a mail: for notices whose day counts, accepted or not.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  fairpost post --identity anna.id --cluster cluster.trust --output posting sealed.eml\n\n\
-                  Run it when you send the mail, or let `fairpost seal --post` do it. It proves that the mail existed then, for whom it is and by whom, \
-                  and not that it arrived. `fairpost verify` judges it, with --mail also whether a mail is the one that was posted."
+    after_help = "Example:\n  fairpost post --identity anna.id --cluster cluster.trust --output posting \
+                  sealed.eml\n\n\
+                  Run it when you send the mail, or let `fairpost seal --post` do it. It proves that the mail \
+                  existed then, and who sent it to whom, but not that it arrived. `fairpost verify` verifies it, \
+                  and with --mail also checks that a mail is the one that was posted."
 )]
 pub(crate) struct Post {
     #[command(flatten)]
@@ -78,7 +80,7 @@ async fn prove(
 }
 
 fn tell(posted: &Posted) {
-    say!("Posted by {}, as {} confirm.", posted.time, names(&posted.witnesses));
+    say!("Posted by {}, confirmed by {}.", posted.time, names(&posted.witnesses));
 }
 
 /// The JSON form of `fairpost verify` for a proof of posting; null where it does not hold.
@@ -123,7 +125,7 @@ impl PostingReport {
             return table(&[("Posted", "not proved".to_owned())]);
         };
         table(&[
-            ("Posted", format!("by {posted}: that says nothing of what became of the mail")),
+            ("Posted", format!("by {posted}: this says nothing about the mail's outcome")),
             ("From", from.clone()),
             ("To", to.clone()),
             ("Exchange", exchange.clone()),

@@ -57,7 +57,8 @@ pub(crate) fn no_verdict(error: client::Error) -> anyhow::Error {
         return error.into();
     }
     let told = format!(
-        "{error}. What you signed may have been handed in and may still count: ask for the status, or run this again"
+        "{error}. Your signed request may have reached the cluster and may still take effect: check the status, \
+         or run this again"
     );
     anyhow::Error::new(error).context(told)
 }
@@ -65,7 +66,7 @@ pub(crate) fn no_verdict(error: client::Error) -> anyhow::Error {
 /// Prints the verdict that stands; it is an error if another was asked for.
 pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> {
     if verdict != wanted {
-        bail!("too late for that. Verdict: {verdict}: {}", meaning(verdict));
+        bail!("too late: the mail is already decided. Verdict: {verdict}: {}", meaning(verdict));
     }
     print(&format!("{verdict}: {}\n", meaning(verdict)))?;
     Ok(Exit::Yes)
@@ -119,10 +120,11 @@ impl Status {
 /// Get the proof of the verdict, whatever it is: for anybody who has the cluster's trust file.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  fairpost proof --identity anna.id --cluster cluster.trust sealed.eml > proof\n  fairpost proof --identity \
-                  anna.id --cluster cluster.trust --pdf --output certificate.pdf sealed.eml\n\n\
-                  The certificate is a page for people, in PDF/A-3, with the proof and the sealed mail attached. `fairpost verify` takes it \
-                  as it takes a proof with --mail."
+    after_help = "Examples:\n  fairpost proof --identity anna.id --cluster cluster.trust sealed.eml > proof\n  \
+                  fairpost proof --identity anna.id --cluster cluster.trust --pdf --output certificate.pdf \
+                  sealed.eml\n\n\
+                  The delivery certificate is a human-readable PDF/A-3 with the proof and the sealed mail \
+                  attached. `fairpost verify` accepts it in place of a proof with --mail."
 )]
 pub(crate) struct MakeProof {
     #[command(flatten)]
@@ -159,7 +161,8 @@ impl MakeProof {
                 load_header(&self.exchange)?
             };
             if self.without_content && mail.terms().protocol == Protocol::Cmp1 {
-                let message = "under CMP1 the proof alone opens the mail: leave out --without-content";
+                let message =
+                    "with protocol CMP1 the proof itself decrypts the mail: leave out --without-content";
                 return Err(Usage(message.to_owned()).into());
             }
             let (proof, report) = client.proof(&identity, &mail, disclosure).await?;
@@ -186,7 +189,7 @@ fn read_posting(path: &Path, client: &CachingClient) -> anyhow::Result<PostingPr
     let evidence = read_evidence(path)?;
     let bytes = evidence.posting.unwrap_or(evidence.proof);
     if !PostingProof::is(&bytes) {
-        bail!("{}: this is no proof of posting: give what `fairpost post` wrote", shown(path));
+        bail!("{}: this is not a proof of posting: give the file that `fairpost post` wrote", shown(path));
     }
     PostingProof::parse_for(&bytes, client.trust().cluster()).with_context(|| shown(path))
 }

@@ -63,7 +63,7 @@ impl Show {
                 }
                 Ok(end) if *end < now => {
                     letter.too_late = Some(format!(
-                        "your certificate ended at {end}. Get the next one (fairpost identity request)"
+                        "your certificate expired at {end}. Renew it (fairpost identity request)"
                     ));
                 }
                 _ => letter.opens_for_you = Some(checked.is_ok()),
@@ -107,14 +107,14 @@ impl Open {
         match opened {
             Ok(Opening::Opened { mut mail, length, .. }) => {
                 write(output, &mut mail)
-                    .context("the receipt is recorded; open the mail again once it can be written")?;
+                    .context("the receipt is recorded; open the mail again once the output can be written")?;
                 say!(
                     "Your receipt is recorded, and the mail is open: {length} bytes, as the sender signed them."
                 );
                 Ok(Exit::Yes)
             }
             Ok(Opening::Shut(outcome)) => {
-                bail!("the mail stays shut. Verdict: {}: {}", outcome.verdict, meaning(outcome.verdict))
+                bail!("the mail cannot be opened. Verdict: {}: {}", outcome.verdict, meaning(outcome.verdict))
             }
             Err(client::Error::Fraud(fraud)) => {
                 keep(&fraud, &fraud_file);
@@ -146,13 +146,14 @@ fn keep(fraud: &Fraud, path: &Path) {
     };
     match written {
         Ok(()) => say!(
-            "The mail is released, and does not open to what its sender signed. {path} proves that. Keep the sealed mail \
-             with it: anybody can check both with\n  fairpost verify --cluster cluster.trust {path} --mail SEALED",
+            "The mail is released, but does not decrypt to what its sender signed. {path} proves that. Keep the \
+             sealed mail with it: anybody can check both with\n  fairpost verify --cluster cluster.trust {path} \
+             --mail SEALED",
             path = path.display()
         ),
         Err(error) => say!(
-            "The mail is released, and does not open to what its sender signed. No proof of that could be written \
-             ({error}). Keep the sealed mail, and open it again to get the proof."
+            "The mail is released, but does not decrypt to what its sender signed. No proof of that could be \
+             written ({error}). Keep the sealed mail, and open it again to get the proof."
         ),
     }
 }

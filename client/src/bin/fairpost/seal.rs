@@ -108,14 +108,16 @@ impl Seal {
         inputs.extend(self.to.iter().map(PathBuf::as_path));
         if let (Some(Choice::Cmp2), Some(address)) = (self.protocol, self.to_address.first()) {
             let message = format!(
-                "--protocol cmp2 takes a card, and there is only the address {address}: ask for the card, or leave --protocol away"
+                "--protocol cmp2 requires the recipient's card, but only the address {address} was given: ask for \
+                 the card, or leave out --protocol"
             );
             return Err(Usage(message).into());
         }
         let count = self.to.len() + self.to_address.len();
         if let Some(post) = &self.post {
             if count > 1 {
-                let message = "--post takes one recipient: seal the mails, and run `fairpost post` for each";
+                let message =
+                    "--post supports only one recipient: seal the mails, and run `fairpost post` for each";
                 return Err(Usage(message.to_owned()).into());
             }
             not_in_place(post, &inputs)?;
@@ -185,8 +187,8 @@ impl Seal {
         })?;
         if clock.is_refused() {
             say!(
-                "Warning: {clock}. The mail is dated by the cluster's, so it can be opened; set this one, or the cluster refuses \
-                 to tell you what becomes of it"
+                "Warning: {clock}. The mail is dated by the cluster's clock, so it can be opened; correct this \
+                 machine's clock, or the cluster will refuse your status requests"
             );
         }
         Ok((trust, clock.now()))
@@ -226,7 +228,7 @@ impl Seal {
         }
         let file = files.mails.write(to, &mut result)?;
         if let Some(warning) = Warning::of_length(length).filter(|_| !self.bare) {
-            say!("Warning: {warning} (--bare writes it alone)");
+            say!("Warning: {warning} (--bare writes only the sealed part)");
         }
         let place = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
         say!(
@@ -235,7 +237,7 @@ impl Seal {
         );
         if let (Some(path), Some(mail)) = (&self.post, header) {
             post::post(identity, trust, &mail, path).with_context(|| {
-                "the mail is sealed, and its posting is not confirmed: run `fairpost post` with it".to_owned()
+                "the mail is sealed, but its posting is not confirmed: run `fairpost post` with it".to_owned()
             })?;
         }
         Ok(())

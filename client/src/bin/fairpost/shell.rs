@@ -11,8 +11,7 @@ use crate::files::named;
 use crate::show::print;
 
 /// What the manual says of variables that belong to no option.
-const ENVIRONMENT: &str =
-    "TMPDIR names the folder where long mails are kept while they are sealed and opened [default: /tmp].";
+const ENVIRONMENT: &str = "TMPDIR names the directory where large mails are buffered while they are sealed and opened [default: /tmp].";
 
 /// Print completions for a shell.
 #[derive(Debug, Args)]

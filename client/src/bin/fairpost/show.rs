@@ -109,8 +109,8 @@ impl MailSummary {
             _ => "the recipient and the sender, once it is released; never the cluster",
         };
         let sender = match self.sender_vouched_for {
-            Some(true) => "vouched for by an authority that the cluster names".to_owned(),
-            Some(false) => "NOT vouched for: do not rely on the name".to_owned(),
+            Some(true) => "certified by a CA that the cluster trusts".to_owned(),
+            Some(false) => "NOT certified by a trusted CA: do not rely on the name".to_owned(),
             None => format!("not checked: {}", self.not_checked),
         };
         let mut rows = vec![

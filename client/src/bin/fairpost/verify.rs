@@ -32,16 +32,16 @@ use extra_checks::ExtraChecks;
 /// Judge a proof, with nothing but the cluster's trust file. No network.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output mail.eml\n  fairpost verify \
-                  --cluster cluster.trust certificate.pdf\n\n\
-                  Of a certificate, only the proof and the mail inside it count: nothing that is printed on its \
-                  page. Its seal is reported apart: it shows who issued the page.\n\n\
-                  A proof of posting says by when the sender had the mail posted, and not what became of it.\n\n\
-                  A proof of misconduct says which server signed two things that no honest server signs both.\n\n\
-                  Exits with 0 if the proof holds, whichever verdict it is of, and, for a released mail, the content was \
-                  shown to match; with 5 if it holds and no content was shown; with 6 if it proves that the sender \
-                  sealed something else than it signed, which is no proof of delivery; with 4 if it does not \
-                  hold, or if the seal, the posting or the opening that comes with it is not valid. \
+    after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output \
+                  mail.eml\n  fairpost verify --cluster cluster.trust certificate.pdf\n\n\
+                  Of a delivery certificate, only the embedded proof and mail are verified, not the printed page. \
+                  Its seal is reported separately: it shows who issued the page.\n\n\
+                  A proof of posting shows by when the sender had posted the mail, not its outcome.\n\n\
+                  A proof of misconduct shows which server signed two contradictory statements.\n\n\
+                  Exits with 0 if the proof is valid, whatever its verdict, and, for a released mail, the content \
+                  was shown to match; with 5 if it is valid and no content was shown; with 6 if it proves that \
+                  the sender sealed something other than what it signed, which is not a proof of delivery; with 4 \
+                  if it is not valid, or if the seal, the posting or the opening that comes with it is not valid. \
                   Only the verdict \"released\" is a delivery."
 )]
 pub(crate) struct Verify {
@@ -83,8 +83,8 @@ impl Verify {
         let lacks_mail = self.output.is_some() && self.mail.is_none() && self.opening.is_none();
         let given = lacks_mail.then(|| read_evidence(&self.proof));
         if let Some(Ok(Evidence { sealed: None, opening: None, .. })) = given {
-            let message = "--output takes the sealed mail: give it with --mail, or a certificate that has it \
-                           inside, or --opening";
+            let message = "--output requires the sealed mail: give it with --mail, or a certificate that embeds \
+                           it, or --opening";
             return Err(Usage(message.to_owned()).into());
         }
         let (trust, mut annex) = (self.cluster.load()?, ExtraChecks::default());
@@ -97,13 +97,13 @@ impl Verify {
         };
         if let Some(pdf) = evidence.pdf.as_mut().map(std::mem::take) {
             say!(
-                "fairpost: judging the proof inside {}. What is printed on its page is not looked at: rely on what stands here",
+                "fairpost: verifying the proof inside {}. The printed page is ignored: rely on this output",
                 shown(&self.proof)
             );
             annex.add_seal(&pdf, self.trusted_cas()?.as_ref());
         } else if self.seal_ca.is_some() {
             return Err(Usage(format!(
-                "--seal-ca requires a PDF certificate, and {} is none",
+                "--seal-ca requires a PDF certificate, and {} is not one",
                 shown(&self.proof)
             ))
             .into());
@@ -175,7 +175,7 @@ impl Verify {
                 self.print(&PostingReport::of_no_proof(), String::new(), annex)?;
                 let error = if evidence.pdf.is_some() {
                     anyhow::Error::new(error).context(
-                        "the proof inside is damaged: get the certificate once more, and give the file as it came",
+                        "the embedded proof is damaged: get the certificate again, and give the file unmodified",
                     )
                 } else {
                     no_proof(&evidence.proof, error)
@@ -214,7 +214,7 @@ impl Verify {
         match (judgement, report) {
             (Err(error @ verify::Error::OtherMail { .. }), Some(Report { terms, .. })) => {
                 Err(anyhow::Error::new(error).context(format!(
-                    "{} is another mail than the proof is about: that was sealed by {} for {} at {}",
+                    "{} is not the mail that the proof is about: that one was sealed by {} for {} at {}",
                     self.mail_name(),
                     terms.sender.address,
                     terms.recipient.address,
@@ -470,7 +470,9 @@ fn passed(place: usize, report: &Report) -> (&'static str, String) {
         (3, _) => format!("voted for by {}; recorded at {}", names(&report.voters), report.time),
         (4, _) => format!("the cluster's, for {}", report.verdict),
         (_, Opening::Shown { bytes }) => format!("{bytes} bytes, as the sender signed them"),
-        (_, Opening::Fraud(garbage)) => format!("the sender locked something else than it signed: {garbage}"),
+        (_, Opening::Fraud(garbage)) => {
+            format!("the sealed content differs from what the sender signed: {garbage}")
+        }
         (_, Opening::NotShown) if report.verdict == Verdict::Released => {
             return (
                 "not done",

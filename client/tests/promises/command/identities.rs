@@ -101,7 +101,7 @@ async fn an_ended_certificate_is_told_and_replaced() {
     let refused = desk.run(open);
     let message = String::from_utf8(refused.stderr).unwrap();
     assert_eq!(refused.status.code(), Some(1), "{message}");
-    assert!(message.contains("the certificate of recipient@example.org ended at"), "{message}");
+    assert!(message.contains("the certificate of recipient@example.org expired at"), "{message}");
     let request = String::from_utf8(desk.expect(0, "identity request ended.id")).unwrap();
     let recipient = Address::parse("recipient@example.org").unwrap();
     let certificate =

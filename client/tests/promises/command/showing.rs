@@ -41,7 +41,7 @@ fn no_sender_is_blamed_for_a_clock_or_another_cluster() {
     desk.write("later", &desk.world.seal_with(made).1);
     desk.write("other", &other.world.seal(Protocol::Cmp2).1);
     for (name, why, advice) in [
-        ("later", "were created at", "Look at this one first"),
+        ("later", "were created at", "Check this machine's clock first"),
         ("other", "are for cluster", "Use the trust file of the mail's cluster"),
     ] {
         let shown = desk.json(1, &format!("show -o json --cluster cluster.trust {name}"));
@@ -70,7 +70,7 @@ fn show_says_when_a_mail_opens_only_if_it_was_accepted_before() {
     desk.write("expired", &desk.world.seal_with(made).1);
     for (line, why) in [
         ("--identity recipient.id expired", "the deadline has passed"),
-        ("--identity ended.id sealed.eml", "your certificate ended"),
+        ("--identity ended.id sealed.eml", "your certificate expired"),
     ] {
         assert!(desk.json(0, &format!("show -o json {line}"))["opens_for_you"].is_null(), "{line}");
         let told = String::from_utf8(desk.expect(0, &format!("show {line}"))).unwrap();

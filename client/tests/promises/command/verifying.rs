@@ -69,9 +69,9 @@ fn verify_says_which_file_is_no_proof_and_why() {
     desk.write("damaged", &desk.read("proof")[..100]);
     desk.write("empty", b"");
     for (name, why) in [
-        ("empty", "it is empty: `fairpost proof` wrote nothing"),
-        ("sealed.eml", "this is no proof. The sealed mail goes after --mail"),
-        ("cluster.trust", "this is no proof."),
+        ("empty", "the file is empty: `fairpost proof` wrote nothing"),
+        ("sealed.eml", "this is not a proof. The sealed mail goes after --mail"),
+        ("cluster.trust", "this is not a proof."),
         ("damaged", "proof: the bytes end at"),
     ] {
         let refused = desk.run(&format!("verify --cluster cluster.trust {name}"));

@@ -89,7 +89,7 @@ async fn nobody_reached_is_75_and_no_quorum_3() {
             (Some(code), &b""[..]),
             "{line}: {message}"
         );
-        assert_eq!(message.contains("may still count"), signs, "{line}: {message}");
+        assert_eq!(message.contains("may still take effect"), signs, "{line}: {message}");
     };
     let (desk, _nodes) = served([Dead; 4]);
     desk.seal("cmp2");

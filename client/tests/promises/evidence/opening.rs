@@ -90,7 +90,7 @@ async fn commands_prove_an_unanswered_mail() {
     case.write("letter.eml", LETTER);
     let seal = "seal --to recipient.card letter.eml";
     case.fairpost(&format!("{seal} --opening opening --post posting --output sealed.eml")).expect(0);
-    assert_has(&case.fairpost(&format!("{seal} --opening opening")).expect(1), &["can't be made again"]);
+    assert_has(&case.fairpost(&format!("{seal} --opening opening")).expect(1), &["can't be recreated"]);
     case.fairpost(&format!("{seal} --opening same --output ./same")).expect(64);
 
     case.fairpost("post --pdf --opening opening --output posted.pdf sealed.eml").expect(0);
@@ -106,7 +106,7 @@ async fn commands_prove_an_unanswered_mail() {
         .expect(0);
     assert_has(&case.words(&case.read("final.pdf")), &["JST (UTC+09:00)", "notice.pdf"]);
     let said = case.fairpost("verify --output proved.eml final.pdf").expect(0);
-    assert_has(&said, &["withdrawn", "Posted", "does not prove that the sealed mail would have opened"]);
+    assert_has(&said, &["withdrawn", "Posted", "does not prove that the sealed mail would have decrypted"]);
     assert!(case.read("proved.eml") == LETTER);
 
     std::fs::create_dir(case.folder.join("out")).unwrap();

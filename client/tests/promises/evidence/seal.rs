@@ -210,7 +210,7 @@ async fn outages_differ_from_misconfiguration() {
         assert!(error.is_temporary() == is_temporary && error.to_string().contains(cause), "{error:?}");
     };
     at("down", "tsa").without_revocation_data().check().await.unwrap();
-    fails(at("down", "replay").without_revocation_data(), true, "it is for other data").await;
+    fails(at("down", "replay").without_revocation_data(), true, "the time stamp is for other data").await;
     fails(at("down", "tsa"), true, "the OCSP responder").await;
     fails(at("ocsp", "html"), true, "not an RFC 3161 response").await;
     fails(at("ocsp", "typo"), false, "HTTP 404").await;

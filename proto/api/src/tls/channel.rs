@@ -150,7 +150,7 @@ pub enum ConnectError {
         source: io::Error,
     },
     /// The server is not the one that was asked for.
-    #[error("refused to talk to {target}: {source}")]
+    #[error("refused the connection to {target}: {source}")]
     Refused {
         /// Where.
         target: String,
@@ -263,7 +263,7 @@ async fn look_up(target: &Target) -> io::Result<Vec<SocketAddr>> {
 /// A connection to whichever of these addresses takes one first. They are tried in their order, each as soon as the one before
 /// has failed or had its [`HEAD_START`]: one that drops packets, as IPv6 does where it leads nowhere, takes no time from the others.
 async fn first_of(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "its name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     let mut under_way = FuturesUnordered::new();
     for address in addresses {
         under_way.push(TcpStream::connect(address));

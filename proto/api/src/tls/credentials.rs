@@ -54,7 +54,7 @@ pub enum CredentialsError {
     #[error(transparent)]
     Certificate(#[from] peer::Error),
     /// The key is unusable, or is not the certificate's.
-    #[error("the TLS key does not go with the certificate: {0}")]
+    #[error("the TLS key does not match the certificate: {0}")]
     Key(#[from] rustls::Error),
 }
 

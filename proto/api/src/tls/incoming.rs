@@ -224,7 +224,7 @@ impl Acceptor {
                     None
                 }
                 Err(_elapsed) => {
-                    tracing::debug!(%remote_addr, ?limit, "TLS handshake took too long");
+                    tracing::debug!(%remote_addr, ?limit, "TLS handshake timed out");
                     None
                 }
             }
@@ -255,7 +255,7 @@ impl Acceptor {
         };
         let oldest = full.and_then(|full| self.unfinished.iter().position(|(of, _)| *of == full));
         if let Some((source, oldest)) = oldest.and_then(|place| self.unfinished.remove(place)) {
-            tracing::debug!(%source, "too many handshakes under way, the oldest gives way");
+            tracing::debug!(%source, "too many TLS handshakes in progress, dropping the oldest");
             self.seating.connections.refused.fetch_add(1, Ordering::Relaxed);
             oldest.abort();
         }
@@ -295,7 +295,7 @@ async fn shake_hands(
         .transpose()
         .map_err(|error: Error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     let seat = seating.seat(remote_addr.ip().into(), peer.as_deref());
-    let seat = seat.ok_or_else(|| io::Error::other("too many connections are open, this one is closed"))?;
+    let seat = seat.ok_or_else(|| io::Error::other("too many open connections, closing this one"))?;
     let options = seating.options;
     let cut = matches!(seat, ConnectionSlot::Of(_)).then(|| Cut {
         first: options.first_request,
@@ -349,12 +349,12 @@ impl TlsStream {
     fn may_go_on(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let Self { cut, info, .. } = self;
         if info.connection.poll_cut(context).is_ready() {
-            tracing::debug!(remote_addr = %info.remote_addr, "a connection that asks for too much is cut");
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "too much was asked for"));
+            tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that exceeded its request limit");
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the request limit was exceeded"));
         }
         if cut.as_mut().is_some_and(|cut| cut.poll(&info.connection, context).is_ready()) {
-            tracing::debug!(remote_addr = %info.remote_addr, "a connection without a request is cut");
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "no request came"));
+            tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that sent no request");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "no request arrived"));
         }
         Ok(())
     }

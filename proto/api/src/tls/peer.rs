@@ -20,7 +20,7 @@ const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNum
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that Fairpost makes.
-    #[error("the certificate has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the certificate has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -38,10 +38,10 @@ pub enum Error {
         found: usize,
     },
     /// Its binding is malformed, for another TLS key, or not signed by the identity that it names.
-    #[error("the certificate's binding does not hold: {0}")]
+    #[error("the certificate's binding to an identity key does not verify: {0}")]
     Binding(#[from] binding::Error),
     /// It speaks for an identity that was not asked for.
-    #[error("the certificate speaks for identity {found}, expected {}", one_of(.expected))]
+    #[error("the TLS certificate is bound to identity {found}, expected {}", one_of(.expected))]
     OtherIdentity {
         /// The identities that would do.
         expected: Vec<KeyId>,

@@ -479,7 +479,15 @@ fn what_an_auditor_reads() {
         .places(&["in record "]),
         Target::new("verify-evidence-log", found)
             .seed(whole)
-            .places(&["in record ", "it is of ", "order: ", "tree: ", "votes: ", "statements: "])
+            .places(&[
+                "in record ",
+                "it is of ",
+                "the log is from ",
+                "order: ",
+                "tree: ",
+                "votes: ",
+                "statements: ",
+            ])
             .places(&["acknowledgements: ", "token: ", "once: ", "end: "])
             .memory(24, 2 << 20),
     ]);

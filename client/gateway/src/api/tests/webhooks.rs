@@ -253,7 +253,7 @@ async fn a_name_of_this_machine_is_not_called() {
     let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
     assert!(matches!(tell(&site, &mail, Stage::Accepted, fairpost::now()).await, Progress::Again(_)));
     let failure = site.get(&format!("/v1/webhooks/{}", answer.text("id"))).await.text("failure");
-    assert!(failure.contains("no public address"), "{failure}");
+    assert!(failure.contains("no public IP address"), "{failure}");
     assert!(receiver.is_quiet().await);
 }
 

@@ -61,21 +61,27 @@ fn may_relay(postfix: &Postfix, service: &str, client: IpAddr) -> Finding {
     let host = service.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
     if host == "localhost" || host.parse::<IpAddr>().is_ok_and(|host| host.is_loopback()) {
         let advice =
-            "have it listen at an address that only the gateways reach, and set that in their `[relay]`";
+            "make it listen on an address that only the gateways can reach, and set that in their `[relay]`";
         let found = format!("{service} listens on loopback, so the gateway at {client} cannot reach it");
         return check.is(Level::Warning, found, advice);
     }
     let advice = format!("add {client} to `-o mynetworks=` of {service}");
     match networks::contains(&list(postfix.value(service, "mynetworks")), client) {
-        Some(true) => check.ok(format!("that of {service} has the gateway at {client}")),
-        Some(false) => {
-            check.is(Level::Warning, format!("that of {service} lacks the gateway at {client}"), &advice)
-        }
+        Some(true) => check.ok(format!("mynetworks of {service} includes the gateway at {client}")),
+        Some(false) => check.is(
+            Level::Warning,
+            format!("mynetworks of {service} lacks the gateway at {client}"),
+            &advice,
+        ),
         None => {
             let found = format!(
-                "that of {service} has tables, names or exclusions, and was not checked for {client}"
+                "mynetworks of {service} has tables, names or exclusions, and was not checked for {client}"
             );
-            check.is(Level::Note, found, "run this command on that gateway's machine: it asks Postfix")
+            check.is(
+                Level::Note,
+                found,
+                "run this command on that gateway's machine, where it can test Postfix directly",
+            )
         }
     }
 }
@@ -92,14 +98,18 @@ fn is_internal(opendkim: &Path, daemon_name: &str, client: IpAddr) -> Finding {
     });
     let file = opendkim.display();
     match is_signed {
-        Some(true) => check.ok(format!("{file} has mail from the gateway at {client} signed")),
+        Some(true) => {
+            check.ok(format!("according to {file}, OpenDKIM signs mail from the gateway at {client}"))
+        }
         Some(false) => {
             let advice = format!("add {client} to InternalHosts in {file}, and restart OpenDKIM");
             check.is(Level::Warning, format!("mail from the gateway at {client} leaves unsigned"), &advice)
         }
         None => {
-            let advice = format!("make sure that it has {client}, or that gateway's mail leaves unsigned");
-            check.is(Level::Note, format!("it could not be determined from {file}"), &advice)
+            let advice = format!(
+                "make sure that InternalHosts includes {client}, or that gateway's mail leaves unsigned"
+            );
+            check.is(Level::Note, format!("InternalHosts could not be determined from {file}"), &advice)
         }
     }
 }

@@ -90,11 +90,12 @@ impl Tables<'_> {
             let advice = format!("add a table of its recipients, or inline:{{ @{other}=OK }}");
             return Ok(check.is(
                 Level::Warning,
-                format!("it lists no recipient of the relay domain {other}"),
+                format!("the table lists no recipient of the relay domain {other}"),
                 &advice,
             ));
         }
-        Ok(check.ok(format!("it lists the return paths at {domain}, and not an unknown address")))
+        Ok(check
+            .ok(format!("the table accepts the return paths at {domain}, and rejects an unknown address")))
     }
 
     /// The role addresses go to somebody other than the gateway, which refuses them.

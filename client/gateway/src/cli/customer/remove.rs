@@ -63,7 +63,7 @@ impl Remove {
         let data = gateway.store.personal_data(address).await?;
         ensure!(
             data != PersonalData::default(),
-            "the gateway has nothing about {address}: `fairpost-gateway customer list` shows its customers"
+            "the gateway has no data about {address}: `fairpost-gateway customer list` shows its customers"
         );
         ensure!(
             self.dry_run || self.force || data.open_mails == 0,
@@ -116,7 +116,10 @@ fn text(report: &Report, keep_days: u32) -> String {
              and revoked certificates.\n"
         ));
     }
-    text.push_str("- Her domain's monthly counts, without her address.\n- Earlier backups, exports and logs, and what senders and recipients got by mail.\n");
+    text.push_str(
+        "- The domain's monthly counts, without the address.\n- Earlier backups, exports and logs, and \
+                   what senders and recipients got by mail.\n",
+    );
     if let Some(until) = &report.certified_until {
         text.push_str(&format!(
             "- An exported copy of the identity works until {until}, unless it is revoked.\n"

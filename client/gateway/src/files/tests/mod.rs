@@ -167,7 +167,7 @@ async fn a_bucket_that_cannot_be_used_is_named() {
     for (place, words) in [
         (format!("s3://other?endpoint={endpoint}"), "NoSuchBucket"),
         (format!("s3://mails?endpoint={endpoint}&key=x"), "\"key\" is unknown"),
-        ("s3://mails?endpoint=ftp://x".to_owned(), "no bucket can be there"),
+        ("s3://mails?endpoint=ftp://x".to_owned(), "invalid bucket location"),
         ("s3:".to_owned(), "the bucket's name is missing"),
     ] {
         let error = format!("{:#}", open_bucket(&place).await.unwrap_err());

@@ -176,20 +176,20 @@ async fn refusals_say_what_is_wrong() {
         (
             ANNA,
             from("Boss <boss@example.org>"),
-            "550 5.7.1 this mail says that it is from boss@example.org, and anna@",
+            "550 5.7.1 the From address of this mail is boss@example.org, but it was sent by anna@",
         ),
         (
             ANNA,
             from("anna@example.org, boss@example.org"),
-            "550 5.7.1 this mail says that it is from anna@example.org, boss@",
+            "550 5.7.1 the From address of this mail is anna@example.org, boss@",
         ),
         (
             ANNA,
             above("From: boss@example.org"),
-            "550 5.7.1 this mail says that it is from boss@example.org, Anna",
+            "550 5.7.1 the From address of this mail is boss@example.org, Anna",
         ),
-        (ANNA, from(""), "550 5.7.1 this mail says that it is from nobody"),
-        ("", MAIL.to_owned(), "550 5.7.1 this mail has no sender"),
+        (ANNA, from(""), "550 5.7.1 the From address of this mail is nobody"),
+        ("", MAIL.to_owned(), "550 5.7.1 this mail has no envelope sender"),
         (
             "eve@example.net",
             from("eve@example.net"),
@@ -200,9 +200,9 @@ async fn refusals_say_what_is_wrong() {
         (
             ANNA,
             above("Fairpost-Gateway: certified.example.org"),
-            "554 5.4.6 this mail was sealed here already",
+            "554 5.4.6 mail loop: this mail was already sealed here",
         ),
-        (ANNA, large, "552 5.3.4 this mail has 0.2 MB, and certified mail has at most"),
+        (ANNA, large, "552 5.3.4 this mail has 0.2 MB, and the limit for certified mail is"),
     ] {
         let answers = postfix.send(sender, &["ben@example.net"], &mail).await;
         assert!(answers.len() == 1 && answers[0].starts_with(answer), "{answer}: {answers:?}");
@@ -273,7 +273,7 @@ async fn past_a_limit_the_next_mail_is_taken() {
     assert!(postfix.say("DATA\r\n").await.starts_with("503"));
     let all = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
     let answers = postfix.send(ANNA, &all, MAIL).await;
-    assert!(answers[0].starts_with("452 4.5.3 3 recipients at a time"), "{answers:?}");
+    assert!(answers[0].starts_with("452 4.5.3 too many recipients, the limit is 3"), "{answers:?}");
     assert_eq!(answers.len(), 4);
 
     let address = postfix.stream.get_ref().peer_addr().unwrap();
@@ -282,7 +282,7 @@ async fn past_a_limit_the_next_mail_is_taken() {
     second.read_line(&mut String::new()).await.unwrap();
     let mut third = String::new();
     TcpStream::connect(address).await.unwrap().read_to_string(&mut third).await.unwrap();
-    assert!(third.starts_with("421 4.3.2 2 connections are open"), "{third}");
+    assert!(third.starts_with("421 4.3.2 too many connections (2 are open)"), "{third}");
     postfix.certify(&gateway, "ben@example.net", MAIL).await;
 }
 
@@ -297,7 +297,7 @@ async fn only_the_real_end_ends_a_mail() {
     assert!(content(&provider, &gateway, &mail).await.ends_with(hidden));
     // One with nothing at all ends as well.
     let answers = postfix.send(ANNA, &["ben@example.net"], "").await;
-    assert!(answers[0].starts_with("550 5.7.1 this mail says that it is from nobody"), "{answers:?}");
+    assert!(answers[0].starts_with("550 5.7.1 the From address of this mail is nobody"), "{answers:?}");
     assert_eq!(postfix.say("QUIT\r\n").await, "221 2.0.0 bye");
 }
 
@@ -307,10 +307,10 @@ async fn silence_and_the_gateways_end_are_said() {
     let patient = gateway(&provider).await;
     let mut postfix = Postfix::connect(&patient, Endpoint::Submission).await;
     patient.stop();
-    assert_eq!(postfix.hear().await, "421 4.3.2 the gateway is being stopped: try again");
+    assert_eq!(postfix.hear().await, "421 4.3.2 the gateway is shutting down: try again");
     let hasty = relaying(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
     let mut postfix = Postfix::connect(&hasty, Endpoint::Submission).await;
-    assert_eq!(postfix.hear().await, "421 4.4.2 nothing came for 1 seconds");
+    assert_eq!(postfix.hear().await, "421 4.4.2 timeout: no input for 1 seconds");
 }
 
 #[tokio::test]

@@ -170,7 +170,7 @@ async fn only_the_newest_codes_bounce_counts() {
 #[tokio::test]
 async fn other_addresses_of_the_gateway_are_refused() {
     let (mut sent, own) = (Sent::new(false).await, "certified@certified.example.org");
-    assert_eq!(sent.postfix.send("", &[own], MAIL).await, ["250 2.0.0 taken, and nothing is to be done"]);
+    assert_eq!(sent.postfix.send("", &[own], MAIL).await, ["250 2.0.0 accepted, no action needed"]);
     assert!(
         sent.postfix.send("ben@example.net", &[own], MAIL).await[0].starts_with("550 5.1.1 nobody reads")
     );

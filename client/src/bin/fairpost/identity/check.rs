@@ -18,7 +18,7 @@ use crate::trust_cache;
 /// Say whose an identity is, until when, whether a cluster believes it, and what to do if it does not.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost identity check --cluster cluster.trust anna.id\n\n\
-    Exit codes: 0 all is well, 1 error, 4 others do not believe it, 64 wrong usage.")]
+                        Exit codes: 0 valid, 1 error, 4 the identity is not trusted, 64 wrong usage.")]
 pub(crate) struct Check {
     /// The cluster's trust file: to see whether it believes the identity.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
@@ -49,7 +49,7 @@ pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> R
     match identity.standing(Some(&trust), now).problem {
         None => Ok(()),
         Some(problem) => Err(format!(
-            "The cluster of {} will not believe this: {}. {}.",
+            "The cluster of {} will not trust this: {}. {}.",
             cluster.display(),
             problem.found,
             problem.advice
@@ -60,7 +60,8 @@ pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> R
 /// What clusters of level 1 make of a certificate that all later ones take.
 pub(super) fn level_1(why: &str) -> String {
     format!(
-        "a cluster of level 1 refuses the certificate ({why}): ask its operators whether it has been raised to level 2"
+        "a cluster at feature level 1 refuses the certificate ({why}): ask its operators whether it has been \
+         raised to level 2"
     )
 }
 
@@ -122,7 +123,7 @@ impl Report {
     fn table(&self) -> String {
         let cluster = match (self.believed, &self.cluster) {
             (Some(true), Some(cluster)) => format!("{cluster} believes it"),
-            (_, Some(cluster)) => format!("{cluster} does NOT believe it"),
+            (_, Some(cluster)) => format!("{cluster} does NOT trust it"),
             (_, None) => "not checked: give --cluster to check it".to_owned(),
         };
         let missing = || "no certificate yet".to_owned();
@@ -138,7 +139,7 @@ impl Report {
         if self.believed == Some(true) && self.revoked.is_none() {
             rows.push((
                 "Revocation",
-                "not checked: that takes an answer from the cluster's servers".to_owned(),
+                "not checked: this requires an answer from the cluster's servers".to_owned(),
             ));
         }
         rows.extend(self.problem.iter().map(|problem| ("Wrong", problem.clone())));

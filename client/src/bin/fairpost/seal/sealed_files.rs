@@ -41,11 +41,12 @@ impl SealedFiles {
             return Ok(Self::Folder { folder: folder.to_owned(), extension, written: Vec::new() });
         }
         if count > 1 {
-            let message = "several recipients get a sealed mail each: give --output and a folder that exists";
+            let message = "each recipient gets a separate sealed mail: give --output an existing directory";
             return Err(Usage(message.to_owned()).into());
         }
         if is_bare && file.is_none() && io::stdout().is_terminal() {
-            let message = "this is not for a terminal: give --output FILE, or redirect standard output";
+            let message =
+                "refusing to write this to a terminal: give --output FILE, or redirect standard output";
             return Err(Usage(message.to_owned()).into());
         }
         not_in_place(file.unwrap_or(Path::new("-")), inputs)?;
@@ -64,7 +65,7 @@ impl SealedFiles {
         }
         if count > 1 {
             return Err(Usage(
-                "several recipients get an opening each: give --opening a directory that exists".to_owned(),
+                "each recipient gets a separate opening: give --opening an existing directory".to_owned(),
             )
             .into());
         }
@@ -73,7 +74,7 @@ impl SealedFiles {
         }
         not_in_place(path, inputs)?;
         if path.is_file() {
-            bail!("{} exists, and an opening can't be made again: choose another name", path.display());
+            bail!("{} exists, and an opening can't be recreated: choose another name", path.display());
         }
         Ok(Self::One(Some(Destination::find(path)?)))
     }
@@ -83,7 +84,7 @@ impl SealedFiles {
         for (place, recipient) in recipients.iter().enumerate() {
             if recipients.iter().take(place).any(|other| other == recipient) {
                 return Err(Usage(format!(
-                    "{recipient} has two cards here, or is named twice: give only the one that is meant"
+                    "{recipient} has two cards here, or is named twice: give only the one that you mean"
                 ))
                 .into());
             }
@@ -91,7 +92,7 @@ impl SealedFiles {
                 && fs::symlink_metadata(&path).is_ok()
             {
                 bail!(
-                    "{} is there already, and without it nobody can prove what became of that mail: take another folder",
+                    "{} already exists, and is needed to prove the outcome of that mail: choose another directory",
                     path.display()
                 );
             }
@@ -122,7 +123,7 @@ impl SealedFiles {
         if let Self::Folder { written, .. } = self {
             for path in written {
                 if let Err(error) = fs::remove_file(&path) {
-                    say!("fairpost: {} is still there: {error}", path.display());
+                    say!("fairpost: cannot remove {}: {error}", path.display());
                 }
             }
         }

@@ -58,7 +58,11 @@ pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<Evidence> {
     match (found.pop_first(), found.len()) {
         (Some(proof), 0) => return Ok(Evidence::bare(proof)),
         (Some(_), others) => {
-            bail!("{}: expected one proof, found {}: save the one that is meant", shown(path), others + 1)
+            bail!(
+                "{}: expected one proof, found {}: save only the one that you mean",
+                shown(path),
+                others + 1
+            )
         }
         (None, _) => {}
     }
@@ -81,7 +85,10 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
     }
     match mail::find(head.as_slice().chain(input), &mut part) {
         Err(mail::Error::NoSealedPart { .. }) if !head.is_empty() && Kind::of(&head).is_none() => {
-            bail!("this mail is not sealed. --mail takes the sealed one, as it came, not what it opened to")
+            bail!(
+                "this mail is not sealed. --mail requires the sealed mail as it was received, not the decrypted \
+                   one"
+            )
         }
         found => found?,
     };
@@ -93,16 +100,16 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
 /// file.
 pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     let why = if bytes.is_empty() {
-        "it is empty: `fairpost proof` wrote nothing. Was there a verdict?"
+        "the file is empty: `fairpost proof` wrote nothing. Was there a verdict?"
     } else if let Some(kind @ (Kind::OutlookMail | Kind::Zip | Kind::Encrypted)) = Kind::of(bytes) {
         kind.described()
     } else if Kind::of(bytes) == Some(Kind::Opening) {
-        "this is the opening of a mail: give it with --opening, beside a proof or a certificate"
+        "this is the opening of a mail: give it with --opening, together with a proof or a certificate"
     } else if bytes.starts_with(b"\xFF\xFE") {
-        "this was a proof, perhaps, and was damaged when it was redirected as a text. Write it again, with --output"
+        "this looks like a proof that was damaged by being redirected as text. Write it again, with --output"
     } else if Reader::new(bytes).map().is_err() {
         // All of a proof is in one map, and no text begins like that.
-        "this is no proof. The sealed mail goes after --mail, the trust file after --cluster"
+        "this is not a proof. The sealed mail goes after --mail, the trust file after --cluster"
     } else {
         return error.into();
     };

@@ -134,13 +134,16 @@ impl ExtraChecks {
         let failed = |problem: &Option<String>| format!("FAILED: {}", problem.as_deref().unwrap_or_default());
         let mut rows = Vec::new();
         rows.extend(self.posting.as_ref().map(|posting| match &posting.posted {
-            Some(time) => ("Posted", format!("by {time}, as {} confirm", names(&posting.witnesses))),
+            Some(time) => ("Posted", format!("by {time}, confirmed by {}", names(&posting.witnesses))),
             None => ("Posted", failed(&posting.problem)),
         }));
         match &self.commitment {
             Some(Commitment { bytes: Some(bytes), .. }) => rows.extend([
-                ("Commitment", format!("the opening has the mail that the sender signed, {bytes} bytes")),
-                ("", "that does not prove that the sealed mail would have opened to it".to_owned()),
+                (
+                    "Commitment",
+                    format!("the opening contains the mail that the sender signed, {bytes} bytes"),
+                ),
+                ("", "this does not prove that the sealed mail would have decrypted to it".to_owned()),
             ]),
             Some(Commitment { problem, .. }) => rows.push(("Commitment", failed(problem))),
             None => {}
