@@ -29,7 +29,7 @@ pub(super) struct Batch {
 
 /// Send one mail to several recipients
 ///
-/// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of his own, which names
+/// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of their own, which names
 /// none of the others. If one would be refused, none is sent.
 #[utoipa::path(post, path = "/v1/batches", operation_id = "send_batch", tag = "Mails",
     params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \

@@ -49,30 +49,29 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewMail {
-    /// Who sends: an address that the key is for, with a name or without one.
+    /// The sender: an address that the API key is for, with an optional display name.
     #[schema(example = "Anna Muster <anna@example.org>")]
     from: String,
-    /// Who receives: one address, with a name or without one. `POST /v1/batches` takes several.
+    /// The recipient: one address, with an optional display name. `POST /v1/batches` accepts several.
     #[schema(example = "ben@example.net")]
     to: String,
-    /// The subject. The recipient sees it only once he has accepted.
+    /// The subject. The recipient sees it only after accepting.
     #[schema(example = "Notice of termination")]
     subject: String,
     /// The content as plain text.
     #[schema(example = "Dear Ben,\nour contract ends in June.")]
     text: Option<String>,
-    /// The content as HTML. Give `text`, too, for those who read without.
+    /// The content as HTML. Give `text` too, for mail programs that don't show HTML.
     #[schema(example = "<p>Dear Ben,<br>our contract ends in June.</p>")]
     html: Option<String>,
-    /// Files that come with it.
+    /// The attachments.
     #[serde(default)]
     #[schema(example = json!([{"name": "contract.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"}]))]
     attachments: Vec<Attachment>,
-    /// How many days the recipient has to accept; if nothing is said, your provider's default, else three.
+    /// How many days the recipient has to accept. The default is your provider's, or else three.
     #[schema(example = 7)]
     pub(super) days: Option<u32>,
-    /// The language in which the recipient is asked to accept: `en`, `de`, `es`, `fr`, `it`, or one that your provider
-    /// has added.
+    /// The language of the invitation: `en`, `de`, `es`, `fr`, `it`, or one that your provider has added.
     #[schema(example = "de")]
     pub(super) language: Option<String>,
     /// Where replies to the invitation and to the mail go.
@@ -84,30 +83,31 @@ pub(super) struct NewMail {
     /// A second factor.
     #[schema(value_type = NewFactor, required = false)]
     factor: Option<NewFactor>,
-    /// If the mail has a second factor and the recipient a card, which is given up: `card` or `factor`. Else the mail
-    /// is refused.
+    /// What to give up if the mail has a second factor and the recipient has a card (a public key): `card` or `factor`.
+    /// Without this, such a mail is refused.
     #[schema(value_type = Option<String>, example = "card")]
     waive: Option<FactorWaiver>,
-    /// Whether the sender gets notifications by mail. Without them she gets no opening, unless her domain's are kept.
+    /// Whether the sender gets notifications by mail. Without them the sender gets no opening (the plaintext with its
+    /// salt), unless the provider retains openings for the domain.
     #[schema(example = false)]
     notify: Option<bool>,
     /// Your own reference, by which mails can be listed. The recipient does not see it.
     #[schema(example = "claim-1027")]
     reference: Option<String>,
-    /// Up to 50 keys and values of your own, which come back with the mail and its events.
+    /// Up to 50 keys and values of your own, which are returned with the mail and its events.
     #[serde(default)]
     #[schema(example = json!({"customer": "4711"}))]
     metadata: BTreeMap<String, String>,
 }
 
-/// A file that comes with a mail.
+/// An attachment.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Attachment {
     /// Its name, as the recipient sees it.
     #[schema(example = "contract.pdf")]
     name: String,
-    /// Its media type; `application/octet-stream` if nothing is said.
+    /// Its media type. The default is `application/octet-stream`.
     #[serde(rename = "type")]
     #[schema(example = "application/pdf")]
     media_type: Option<String>,

@@ -17,7 +17,7 @@ use crate::store::listing::EventRecord;
 pub(super) struct EventList {
     /// The events, the newest first.
     events: Vec<Event>,
-    /// Where the next ones begin: give it as `cursor`. Null at the end.
+    /// The cursor of the next page: pass it as `cursor`. Null on the last page.
     #[schema(required, example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_sent")]
     next: Option<String>,
 }
@@ -34,8 +34,8 @@ struct Filter {
 
 /// List events
 ///
-/// What became of the mails that this key may see, whether or not a webhook was called. An event is kept as long as its
-/// mail's content.
+/// The stage changes of the mails that this key may see, whether or not a webhook was called. An event is kept as long
+/// as its mail's content.
 #[utoipa::path(get, path = "/v1/events", operation_id = "list_events", tag = "Webhooks",
     params(
         ("type" = Option<String>, Query, description = "Only events of this type.", example = "mail.accepted"),

@@ -20,10 +20,10 @@ use crate::model::{Key, Mail, Task};
 const PDF: &str = "application/pdf";
 const CBOR: &str = "application/cbor";
 
-/// Fetch the certificate
+/// Fetch the delivery certificate
 ///
-/// A PDF (PDF/A-3) that says what was proved, with the proofs and the sealed mail inside. Of an archived mail it is the
-/// one without content. `fairpost verify` judges it offline.
+/// A PDF (PDF/A-3) that says what was proved, with the proofs and the sealed mail embedded. For an archived mail it has
+/// no content. `fairpost verify` verifies it offline.
 #[utoipa::path(get, path = "/v1/mails/{id}/certificate", operation_id = "get_certificate", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The certificate.", body = [u8], content_type = "application/pdf")))]
@@ -39,7 +39,7 @@ pub(super) async fn certificate(
 
 /// Fetch the proof
 ///
-/// The cluster's proof of what became of the mail, for programs: `fairpost verify` judges it.
+/// The cluster's proof of the mail's verdict, in machine-readable form: `fairpost verify` verifies it.
 #[utoipa::path(get, path = "/v1/mails/{id}/proof", operation_id = "get_proof", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The proof.", body = [u8], content_type = "application/cbor")))]
@@ -54,7 +54,7 @@ pub(super) async fn proof(
 
 /// Fetch the sealed mail
 ///
-/// What the recipient got, still locked. A proof is judged together with it.
+/// What the recipient got, still encrypted. A proof is verified together with it.
 #[utoipa::path(get, path = "/v1/mails/{id}/sealed", operation_id = "get_sealed_mail", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The sealed mail.", body = [u8], content_type = "application/vnd.fairpost.sealed+cose")))]
@@ -76,7 +76,7 @@ pub(super) async fn sealed(
 
 /// Fetch the proof of posting
 ///
-/// The cluster's proof of when the mail was posted, whatever becomes of it. It is there once `posted` is set, usually
+/// The cluster's proof of when the mail was posted, whatever its verdict. It is available once `posted` is set, usually
 /// within a second.
 #[utoipa::path(get, path = "/v1/mails/{id}/posting", operation_id = "get_posting", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
@@ -92,7 +92,7 @@ pub(super) async fn posting(
 
 /// Fetch the certificate of posting
 ///
-/// The proof of posting as a PDF. It has the mail inside while the opening is kept.
+/// The proof of posting as a PDF. The mail is embedded as long as the opening is kept.
 #[utoipa::path(get, path = "/v1/mails/{id}/posting-certificate", operation_id = "get_posting_certificate", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The certificate of posting.", body = [u8], content_type = "application/pdf")))]

@@ -23,7 +23,7 @@ const MAX_ALL_REMINDERS: usize = 10;
 pub(super) struct MailList {
     /// The mails, the newest first.
     mails: Vec<MailObject>,
-    /// Where the next ones begin: give it as `cursor`. Null at the end.
+    /// The cursor of the next page: pass it as `cursor`. Null on the last page.
     #[schema(required, example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
     next: Option<String>,
 }
@@ -42,7 +42,7 @@ struct Choice {
 
 /// List mails
 ///
-/// All that the key may see, also those that were sent with a mail program; the newest first.
+/// All mails that the key may see, including those that were sent with a mail program; the newest first.
 #[utoipa::path(get, path = "/v1/mails", operation_id = "list_mails", tag = "Mails",
     params(
         ("stage" = Option<String>, Query, description = "Only mails in this stage.", example = "accepted"),
@@ -84,7 +84,7 @@ pub(super) async fn list(
     Ok(Json(MailList { mails: mails.iter().map(MailObject::new).collect(), next }))
 }
 
-/// Ask for a mail
+/// Get a mail
 #[utoipa::path(get, path = "/v1/mails/{id}", operation_id = "get_mail", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The current state of the mail.", body = MailObject)))]
@@ -106,7 +106,8 @@ pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Probl
 
 /// Withdraw a mail
 ///
-/// The cluster decides whether that comes before the recipient's acceptance: ask again, or wait for the webhook `mail.withdrawn` or `mail.accepted`.
+/// The cluster decides whether the withdrawal comes before the recipient's acceptance: poll the mail, or wait for the
+/// webhook `mail.withdrawn` or `mail.accepted`.
 #[utoipa::path(post, path = "/v1/mails/{id}/withdraw", operation_id = "withdraw_mail", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses(

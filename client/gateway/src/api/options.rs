@@ -9,12 +9,12 @@ use utoipa::ToSchema;
 use super::problem::Problem;
 use crate::model::Factor;
 
-/// What the recipient needs besides his mailbox: one of these fields.
+/// The second factor that the recipient needs besides access to the mailbox: set one of these fields.
 #[derive(Clone, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewFactor {
-    /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens don't
-    /// count.
+    /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens are
+    /// ignored.
     #[schema(example = "blue harbour 1027")]
     passphrase: Option<String>,
     /// The recipient's mobile number, with its country code, for a code by SMS.

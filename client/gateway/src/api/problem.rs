@@ -158,14 +158,14 @@ impl Code {
 /// What went wrong (RFC 9457).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(super) struct Problem {
-    /// The kind of problem, as an address that explains it.
+    /// The problem type, as a URL that explains it.
     #[serde(rename = "type")]
     #[schema(format = "uri-reference", example = "/v1/problems/not_found")]
     pub(super) kind: String,
-    /// The kind of problem in words; always the same for a code.
+    /// A summary of the problem type; always the same for a code.
     #[schema(example = "The resource does not exist, or this key may not see it.")]
     pub(super) title: String,
-    /// The HTTP status once more.
+    /// The HTTP status code.
     #[schema(example = 404)]
     pub(super) status: u16,
     /// What is wrong this time, and what to do.
@@ -173,14 +173,14 @@ pub(super) struct Problem {
         example = "There is not a mail with the id 5f0c. `GET /v1/mails` lists those that this key may see."
     )]
     pub(super) detail: String,
-    /// The kind of problem as a word that stays: programs decide by it.
+    /// A stable identifier of the problem type, for programs to branch on.
     #[schema(value_type = String, example = "not_found")]
     pub(super) code: Code,
-    /// The field of the request that is meant, if it is one.
+    /// The request field that the problem is about, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "attachments[0].content")]
     pub(super) field: Option<String>,
-    /// After how many seconds it can be tried again.
+    /// After how many seconds the request can be retried.
     #[serde(skip)]
     pub(super) retry_after: Option<u64>,
 }
@@ -243,7 +243,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// A kind of problem.
+/// A problem type.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct Kind {
     /// Its code.
@@ -257,9 +257,9 @@ pub(super) struct Kind {
     title: &'static str,
 }
 
-/// Explain a kind of problem
+/// Explain a problem type
 ///
-/// The `type` of each problem leads here.
+/// The `type` of each problem links here.
 #[utoipa::path(get, path = "/v1/problems/{code}", operation_id = "explain_problem", tag = "Description", security(()),
     params(("code" = String, Path, description = "A problem's code.", example = "too_large")),
     responses((status = 200, description = "What the code means.", body = Kind)))]

@@ -29,13 +29,13 @@ struct Wishes {
     language: Option<String>,
 }
 
-/// Hand in a mail
+/// Submit a mail
 ///
-/// The gateway seals it, sends it, and tells what becomes of it. Once this is answered, the mail can't be lost.
+/// The gateway seals it, sends it, and reports its verdict. Once this request has succeeded, the mail can't be lost.
 ///
-/// Send JSON, or a whole mail as `message/rfc822` with its recipient in `to`. A whole mail takes its options from
-/// header fields such as `Fairpost-Passphrase`. A mail that was handed in before (same sender, recipient, Message-ID
-/// and content) is not sent again: the answer is about the first one.
+/// Send JSON, or a complete mail as `message/rfc822` with its recipient in `to`. A complete mail takes its options from
+/// header fields such as `Fairpost-Passphrase`. A mail that was submitted before (same sender, recipient, Message-ID
+/// and content) is not sent again: the response describes the first one.
 #[utoipa::path(post, path = "/v1/mails", operation_id = "send_mail", tag = "Mails",
     params(
         ("to" = Option<String>, Query, description = "The recipient of a `message/rfc822` body. The mail's own To header is ignored.", example = "ben@example.net"),

@@ -24,10 +24,10 @@ struct Filter {
     month: Option<String>,
 }
 
-/// Ask for usage
+/// Get usage
 ///
-/// Mails and SMS of the senders that this key is for, also those that were sent with a mail program. The counts outlast
-/// the mails.
+/// Mails and SMS of the senders that this key is for, including those that were sent with a mail program. The counts
+/// are kept after the mails are removed.
 #[utoipa::path(get, path = "/v1/usage", operation_id = "get_usage", tag = "Mails",
     params(("month" = Option<String>, Query, description = "Only this month, in UTC.", example = "2026-03")),
     responses((status = 200, description = "The counts.", body = UsageList)))]

@@ -23,44 +23,44 @@ const MOST: i64 = 16;
 /// How long events are signed with the old secret too.
 const SECRET_OVERLAP: Span = Span::from_seconds(86_400);
 
-/// An endpoint to be called.
+/// A new webhook endpoint.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewWebhook {
-    /// Where the gateway sends events to, by POST: an address with `https://` that the internet reaches.
+    /// The URL to which the gateway posts events. It must begin with `https://` and have a public IP address.
     #[schema(format = "uri", example = "https://example.org/fairpost")]
     url: String,
-    /// The events that it wants; all if nothing is said.
+    /// The event types to subscribe to. The default is all.
     #[serde(default)]
     #[schema(example = json!(["mail.accepted", "mail.refused"]))]
     events: Vec<String>,
 }
 
-/// An endpoint that is called.
+/// A webhook endpoint.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct Webhook {
     /// Its id.
     #[schema(example = "whk_1f0e2d3c4b5a")]
     id: String,
-    /// Where events go.
+    /// The URL to which events are posted.
     #[schema(format = "uri", example = "https://example.org/fairpost")]
     url: String,
-    /// The events that it wants; none: all.
+    /// The event types that it subscribes to; empty means all.
     #[schema(example = json!(["mail.accepted", "mail.refused"]))]
     events: Vec<String>,
-    /// When it was made.
+    /// When it was created.
     #[schema(format = DateTime, example = "2026-03-02T09:00:00Z")]
     created: String,
-    /// Since when it has taken no event; null if it took the last one.
+    /// Since when deliveries to it have been failing; null if the last one succeeded.
     #[schema(required, format = DateTime, example = "2026-03-04T10:00:00Z")]
     failing_since: Option<String>,
-    /// Why it has not taken the last event; null if it has.
+    /// Why the last delivery failed; null if it succeeded.
     #[schema(required, example = "The answer was 500 Internal Server Error.")]
     failure: Option<String>,
-    /// When it was switched off, since it took nothing for three days or answered 410; null if it is on.
+    /// When it was disabled, because deliveries failed for three days or it answered 410; null if it is enabled.
     #[schema(required, format = DateTime, example = "2026-03-07T10:00:00Z")]
     disabled: Option<String>,
-    /// The secret with which events are signed. It is shown once, when the endpoint is made or its secret is rolled.
+    /// The secret with which events are signed. It is shown once, when the endpoint is created or its secret is rolled.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD")]
     secret: Option<String>,
@@ -91,9 +91,12 @@ pub(super) struct WebhookList {
 
 /// Add an endpoint
 ///
-/// It is called for the mails that this key may see. Events are signed as the [Standard Webhooks](https://www.standardwebhooks.com) specification says: verify them with one of its libraries and the `secret` in the answer, which is shown this once.
+/// It is called for the mails that this key may see. Events are signed as the [Standard
+/// Webhooks](https://www.standardwebhooks.com) specification says: verify them with one of its libraries and the
+/// `secret` in the answer, which is shown only once.
 ///
-/// Answer with 2xx within 20 seconds. Else the event comes again, with growing pauses, for three days. An event can come more than once, always with the same `webhook-id`, and events can come in another order.
+/// Answer with 2xx within 20 seconds. Otherwise the event is retried with exponential backoff for three days. An event
+/// can arrive more than once, always with the same `webhook-id`, and events can arrive out of order.
 #[utoipa::path(post, path = "/v1/webhooks", operation_id = "add_webhook", tag = "Webhooks",
     params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \
         returns the first response for 24 hours, and creates no second endpoint.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d12")),
@@ -152,7 +155,7 @@ pub(super) async fn list(
     Ok(Json(WebhookList { webhooks }))
 }
 
-/// Ask for an endpoint
+/// Get an endpoint
 #[utoipa::path(get, path = "/v1/webhooks/{id}", operation_id = "get_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
     responses((status = 200, description = "The endpoint, and whether deliveries to it succeed.", body = Webhook)))]
@@ -169,13 +172,13 @@ pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Endpoint, P
     endpoints.into_iter().find(|endpoint| endpoint.id == id).ok_or_else(|| unknown(id))
 }
 
-/// What came of a test.
+/// The result of a test.
 #[derive(Serialize, ToSchema)]
 pub(super) struct WebhookTest {
     /// Whether the endpoint answered with 2xx.
     #[schema(example = false)]
     delivered: bool,
-    /// Why not; null if it did.
+    /// Why the test failed; null if it succeeded.
     #[schema(required, example = "The answer was 500 Internal Server Error.")]
     failure: Option<String>,
 }
@@ -198,8 +201,8 @@ pub(super) async fn test(
 
 /// Roll an endpoint's secret
 ///
-/// For 24 hours events have two signatures, by the new secret and by the one before. Roll twice to end a leaked one at
-/// once.
+/// For 24 hours events have two signatures, by the new secret and by the previous one. Roll twice to invalidate a
+/// leaked secret immediately.
 #[utoipa::path(post, path = "/v1/webhooks/{id}/roll-secret", operation_id = "roll_webhook_secret", tag = "Webhooks",
     params(
         ("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a"),
@@ -222,9 +225,9 @@ pub(super) async fn roll_secret(
     once(gateway, &key.owner, &headers, &format!("roll {id}"), work).await
 }
 
-/// Switch an endpoint on again
+/// Enable an endpoint again
 ///
-/// What happened while it was off is in `GET /v1/events`.
+/// The events that it missed while it was disabled are in `GET /v1/events`.
 #[utoipa::path(post, path = "/v1/webhooks/{id}/enable", operation_id = "enable_webhook", tag = "Webhooks",
     params(("id" = String, Path, description = "The endpoint's id.", example = "whk_1f0e2d3c4b5a")),
     responses((status = 200, description = "The endpoint receives events from now on.", body = Webhook)))]

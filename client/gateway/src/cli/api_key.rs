@@ -12,7 +12,7 @@ use super::{Configured, Exit, block_on};
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// Keys with which customers' programs send mails over HTTP.
+/// Manage the API keys with which customers' programs send mails over HTTP.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
     New(New),
@@ -30,16 +30,16 @@ impl Subcommands {
     }
 }
 
-/// Make a key, and print it: it is shown this once.
+/// Create an API key and print it. It is shown only once.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway api-key new --name billing anna@example.org")]
 pub(super) struct New {
     #[command(flatten)]
     config: Configured,
-    /// What it is for, to tell keys apart.
+    /// A name that says what the key is for.
     #[arg(long, value_name = "TEXT")]
     name: String,
-    /// In whose name it sends: a customer's address, or a whole domain.
+    /// The sender that the key may act for: a customer's address, or a whole domain.
     #[arg(value_name = "ADDRESS")]
     owner: String,
 }
@@ -111,13 +111,13 @@ impl List {
     }
 }
 
-/// Take a key back: from now on it is refused.
+/// Revoke an API key: it is refused from now on.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway api-key remove key_3f6b0c7e91d2")]
 pub(super) struct Remove {
     #[command(flatten)]
     config: Configured,
-    /// Its id in the list.
+    /// The key's id, as `api-key list` shows it.
     id: String,
 }
 

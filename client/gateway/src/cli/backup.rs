@@ -12,7 +12,7 @@ use super::{Configured, Exit, block_on};
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// Copy database and files into a new directory, consistently, while the gateway runs.
+/// Back up the database and files into a new directory, consistently, while the gateway runs.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway backup --out /var/lib/gateway-backups/monday\n\n\
                         The backup contains no keys: keep gateway.key, the CAs and the configuration separately. \
@@ -34,7 +34,7 @@ impl Backup {
     }
 }
 
-/// Fill an empty database and its files from a backup.
+/// Restore a backup into an empty database and file store.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway restore /var/lib/gateway-backups/monday\n\n\
     Run it as the gateway's user, with all gateways stopped. The backup of one kind of database or file store can be \

@@ -9,7 +9,7 @@ use fairpost_gateway::check::{self, CheckOptions, Level};
 use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
-/// Find what is wrong: configuration, keys, authorities, clusters, database, ports, names, certificates, Postfix.
+/// Check the set-up: configuration, keys, CAs, clusters, database, ports, DNS names, certificates, Postfix.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway check --config gateway.toml\n\n\
                         Run it as the gateway's user. It changes nothing, and each line says what to do. Exits \
@@ -17,13 +17,13 @@ use super::{Configured, Exit, block_on};
 pub(super) struct Check {
     #[command(flatten)]
     config: Configured,
-    /// The folder of Postfix's configuration [default: Postfix's own].
+    /// Postfix's configuration directory [default: Postfix's own].
     #[arg(long, value_name = "DIR")]
     postfix: Option<PathBuf>,
-    /// Show also what is well.
+    /// Also show the checks that passed.
     #[arg(long)]
     all: bool,
-    /// How many seconds to wait for anybody.
+    /// The timeout for each network check, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=300))]
     timeout: u64,
     #[command(flatten)]

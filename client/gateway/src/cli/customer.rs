@@ -20,7 +20,8 @@ use super::{Configured, Exit, block_on, create_secret};
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// Customers' identities: made at their first mail, renewed by themselves.
+/// Manage customers' identities (keys and certificates), which are created with their first mail and renewed
+/// automatically.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
     List(List),
@@ -40,7 +41,7 @@ impl Subcommands {
     }
 }
 
-/// List the customers who have an identity, and until when it is certified.
+/// List the customers who have an identity, and when its certificate expires.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer list")]
 pub(super) struct List {
@@ -91,7 +92,8 @@ impl List {
     }
 }
 
-/// Write a customer's identity to a file, for the command `fairpost`: when he leaves, or a court wants to see his proofs.
+/// Export a customer's identity to a file for the `fairpost` command, for example when the customer leaves or a court
+/// asks for proofs.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer export anna@example.org --out anna.id\n\n\
                         Whoever has the file can write and accept certified mail in the customer's name.")]

@@ -8,17 +8,18 @@ use fairpost_gateway::demo::{self, DemoMode};
 use super::output::print;
 use super::{Exit, block_on};
 
-/// Try it out: all parts on this machine, with a cluster and a mail server of their own.
+/// Run a demo on this machine, with its own cluster and mail server.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway demo\n\n\
                         Needs fairpostd and fairpostctl in the same directory as this program, and uses Postfix \
                         if it is installed: a private one, with its own configuration and queue, that only this \
                         machine reaches. Ctrl-C stops everything.")]
 pub(super) struct Demo {
-    /// Where all files go, and stay; it must be empty, or not exist [default: a temporary folder, removed at the end].
+    /// The directory for all files, which is kept; it must be empty, or not exist [default: a temporary directory,
+    /// removed at the end].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Tell it as a short story, without a browser, and end.
+    /// Run a short scripted example without a browser, and exit.
     #[arg(long)]
     story: bool,
 }

@@ -19,7 +19,7 @@ use super::{Configured, Exit, block_on};
 /// The version of the JSON forms.
 const VERSION: u32 = 1;
 
-/// Write a customer's certificates and proofs into a new directory, with an index for spreadsheets.
+/// Export a customer's delivery certificates and proofs into a new directory, with a CSV index.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost-gateway export --out evidence --from 2026-01-01 example.org\n\n\

@@ -8,7 +8,7 @@ use fairpost_gateway::init::{self, Setup};
 use super::Exit;
 use super::output::print;
 
-/// Make keys and a configuration for a domain, and print the Postfix lines and DNS records.
+/// Create keys and a configuration for a domain, and print the Postfix lines and DNS records.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway init --trust cluster.trust --ca ca example.org\n\n\
                         It overwrites nothing, and leaves Postfix as it is: it writes a script, install.sh, that \

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use super::output::print;
 use super::{Exit, create_secret};
 
-/// The key that opens the secrets in the database.
+/// Manage the key that encrypts the mails and secrets in the database.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
     New(New),
@@ -21,7 +21,7 @@ impl Subcommands {
     }
 }
 
-/// Make a key, and print its public part, for `recovery` in the configuration.
+/// Create an encryption key, and print its public key, for `recovery` in the configuration.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway key new --out gateway.key\n\n\
                         The file has the format of `age-keygen`. Create a second key on another machine, keep it \

@@ -29,7 +29,8 @@ use fairpost_gateway::{Config, config};
 const EXITS: &str =
     "Exit codes: 0 done, or nothing is wrong; 1 error; 2 something needs fixing; 64 wrong usage.";
 
-/// Certified mail from any mail program: takes mails from Postfix, seals them, and tells their senders what became of them.
+/// Certified mail from any mail program: receives mails from Postfix, seals them, and notifies their senders of the
+/// outcome.
 #[derive(Debug, Parser)]
 #[command(
     name = "fairpost-gateway",
@@ -76,10 +77,10 @@ enum Exit {
     Usage = 64,
 }
 
-/// The configuration that a verb works with.
+/// The configuration that a subcommand works with.
 #[derive(Debug, Args)]
 struct Configured {
-    /// The configuration file; its relative paths are relative to its folder.
+    /// The configuration file. Relative paths in it are relative to its directory.
     #[arg(
         long,
         env = "FAIRPOST_GATEWAY_CONFIG",

@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, Write as _};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-/// How to show something.
+/// The output format.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct OutputFormat {
-    /// How to show it. The JSON form is stable, and has a version.
+    /// The output format. The JSON form is stable and versioned.
     #[arg(short = 'o', long = "output", value_enum, default_value_t)]
     format: Format,
 }

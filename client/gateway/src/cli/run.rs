@@ -24,10 +24,10 @@ pub(super) struct Run {
 /// What is logged on standard error.
 #[derive(Debug, Args)]
 struct Log {
-    /// What to log: a level, or levels by part.
+    /// What to log: a level, or levels by module.
     #[arg(long, env = "FAIRPOST_GATEWAY_LOG", default_value = "info", value_name = "FILTER")]
     log: String,
-    /// How to log: for people or for programs.
+    /// The log format.
     #[arg(long, env = "FAIRPOST_GATEWAY_LOG_FORMAT", value_enum, default_value_t = Format::Text)]
     log_format: Format,
 }

@@ -32,11 +32,11 @@ impl Completions {
     }
 }
 
-/// Write a man page for each verb.
+/// Write a man page for each subcommand.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway man --out /usr/local/share/man/man1")]
 pub(super) struct Man {
-    /// The folder for the pages.
+    /// The directory for the pages.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }

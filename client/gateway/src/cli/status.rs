@@ -12,7 +12,7 @@ use super::{Configured, Exit, block_on};
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// Show how many mails are where, what is left to do, and the newest mails.
+/// Show the number of mails in each stage, the task queue, and the newest mails.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost-gateway status --config gateway.toml --sender anna@example.org\n\n\

@@ -35,7 +35,7 @@ pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail:
     let letter =
         OutgoingMail { from: envelope.from.clone(), to: to.to_owned(), is_utf8: envelope.is_utf8, mail };
     match gateway.inbound_relay.hand_over(letter).await {
-        Ok(()) => Reply::new(250, "2.0.0", "handed on"),
+        Ok(()) => Reply::new(250, "2.0.0", "forwarded"),
         Err(smtp::Error::Permanent(words)) => passed_on(550, "5.0.0", &words),
         Err(smtp::Error::Temporary(words)) => passed_on(451, "4.4.0", &words),
     }

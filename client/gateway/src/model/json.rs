@@ -15,19 +15,19 @@ pub(crate) struct MailObject {
     /// Its id.
     #[schema(example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
     id: String,
-    /// Where it stands. All but `sealed` and `sent` are ends: a mail reaches one of them, once.
+    /// The mail's stage. All but `sealed` and `sent` are final: a mail reaches exactly one of those.
     #[schema(example = "accepted")]
     stage: &'static str,
-    /// Who sends.
+    /// The sender.
     #[schema(format = Email, example = "anna@example.org")]
     from: String,
-    /// Who receives.
+    /// The recipient.
     #[schema(format = Email, example = "ben@example.net")]
     to: String,
     /// The subject.
     #[schema(example = "Notice of termination")]
     subject: String,
-    /// The Message-ID of the sender's own mail; null if it has none. Receipts answer to it.
+    /// The Message-ID of the sender's own mail; null if it has none. Notifications refer to it.
     #[schema(required, example = "<5f0c6f3e@example.org>")]
     message_id: Option<String>,
     /// When it was sealed.
@@ -36,22 +36,23 @@ pub(crate) struct MailObject {
     /// Until when it can be accepted.
     #[schema(format = DateTime, example = "2026-03-05T09:30:00Z")]
     expires: String,
-    /// When its end was recorded; null before.
+    /// When its final stage was recorded; null until then.
     #[schema(required, format = DateTime, example = "2026-03-02T11:02:41Z")]
     decided: Option<String>,
-    /// Why it could not be delivered, in the words of a mail server; null if there is nothing to say.
+    /// Why it could not be delivered, in the words of a mail server; null if there was no failure.
     #[schema(required, example = "552 5.2.2 mailbox full")]
     detail: Option<String>,
-    /// `CMP2`: nobody but sender and recipient can read it. `CMP1`: the recipient had no card, and reads on the provider's page.
+    /// `CMP2`: nobody but sender and recipient can read it. `CMP1`: the recipient had no card (public key), and reads
+    /// on the provider's page.
     #[schema(example = "CMP2")]
     protocol: String,
-    /// The exchange that the cluster decides on, as it stands in proof and certificate.
+    /// The id of the exchange that the cluster decides on, as it appears in the proof and the delivery certificate.
     #[schema(example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
     exchange: String,
     /// By when it was posted, as the cluster has confirmed; null until then.
     #[schema(required, format = DateTime, example = "2026-03-02T09:30:01Z")]
     posted: Option<String>,
-    /// When reminders are due, unless it has ended by then.
+    /// When reminders are due, unless the mail has a verdict by then.
     #[schema(example = json!(["2026-03-04T09:30:00Z"]))]
     reminders: Vec<String>,
     /// The second factor: `passphrase`, `sms` or `oidc`; null if the mailbox is enough.
@@ -107,20 +108,20 @@ impl MailObject {
     }
 }
 
-/// What has become of a mail.
+/// A change of a mail's stage.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct Event {
-    /// The event's id, also in the header `webhook-id`. A repeat has the same one.
+    /// The event's id, also in the header `webhook-id`. A retry has the same id.
     #[schema(example = "evt_5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_accepted")]
     id: String,
-    /// What has happened.
+    /// The event type.
     #[serde(rename = "type")]
     #[schema(example = "mail.accepted")]
     kind: String,
-    /// When it has happened.
+    /// When the event happened.
     #[schema(format = DateTime, example = "2026-03-02T11:02:41Z")]
     timestamp: String,
-    /// The mail as it stood then.
+    /// The state of the mail at that time.
     data: MailObject,
 }
 

@@ -24,10 +24,10 @@ use crate::duration::duration;
 use crate::exit::Usage;
 use crate::trust_cache::{self, CachingClient};
 
-/// Who asks.
+/// The caller's identity.
 #[derive(Debug, Args)]
 pub(crate) struct IdentityArgs {
-    /// Your identity.
+    /// Your identity file.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_IDENTITY", value_parser = named())]
     pub(crate) identity: PathBuf,
 }
@@ -64,14 +64,15 @@ pub(crate) fn load_identity(path: &Path) -> anyhow::Result<Identity> {
     told_apart(Identity::load(path), path, Kind::Identity)
 }
 
-/// A sealed mail, and whom to ask about it in whose name.
+/// A sealed mail, the cluster to ask about it, and the caller's identity.
 #[derive(Debug, Args)]
 pub(crate) struct Exchange {
     #[command(flatten)]
     who: IdentityArgs,
     #[command(flatten)]
     cluster: Cluster,
-    /// How long to try, over all nodes: 30s, 2m. More than 30s also gives each node more time, as over a slow network.
+    /// The total timeout, across all servers: 30s, 2m. More than 30s also gives each server more time, for slow
+    /// networks.
     #[arg(long, value_name = "TIME", default_value = "30s", env = "FAIRPOST_TIMEOUT", value_parser = span)]
     timeout: Span,
     /// The sealed mail, or the sealed attachment alone; - or nothing for standard input.
@@ -215,7 +216,7 @@ pub(crate) fn shown(path: &Path) -> String {
 /// Where a result goes.
 #[derive(Debug, Args)]
 pub(crate) struct Output {
-    /// Write to this file instead of standard output: whole, or not at all.
+    /// Write to this file instead of standard output. The file is written atomically.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }

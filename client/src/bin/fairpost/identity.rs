@@ -22,56 +22,56 @@ use crate::trust_cache;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Subcommands {
-    /// Make new keys for an address. A certificate request goes to standard output, or, with --ca, a certificate into
-    /// the identity at once.
+    /// Create new keys for an address. A certificate request goes to standard output; with --ca, a certificate is
+    /// issued and installed at once.
     #[command(after_help = "Example:\n  fairpost identity new anna@example.org --out anna.id > anna.csr")]
     New {
         /// Your mail address.
         address: String,
-        /// The file for the identity; it must not be there yet.
+        /// The file for the identity; it must not exist.
         #[arg(long, value_name = "FILE", value_parser = named())]
         out: PathBuf,
         /// A development CA, made by `fairpostctl ca init`, that certifies the keys at once.
         #[arg(long, value_name = "DIR", value_parser = named())]
         ca: Option<PathBuf>,
-        /// For how many days, with --ca.
+        /// With --ca: for how many days the certificate is valid.
         #[arg(long, default_value_t = 365, requires = "ca", value_parser = clap::value_parser!(u32).range(1..))]
         days: u32,
-        /// With --ca: the trust file of a cluster that must believe the certificate. Of the one in FAIRPOST_CLUSTER it is only said
-        /// whether it does.
+        /// With --ca: the trust file of a cluster that must trust the certificate. A cluster in FAIRPOST_CLUSTER is
+        /// checked too, but only reported on.
         #[arg(long, value_name = "FILE", requires = "ca", value_parser = named())]
         cluster: Option<PathBuf>,
     },
-    /// Print your card: what others need to write to you. It is public.
+    /// Print your card: your public keys and certificate, which others need to write to you.
     #[command(after_help = "Example:\n  fairpost identity card anna.id > anna.card")]
     Card {
-        /// Your identity.
+        /// Your identity file.
         #[arg(env = "FAIRPOST_IDENTITY", value_parser = named())]
         identity: PathBuf,
     },
-    /// Print a certificate request for the keys that you have: when your certificate ends, a CA issues the next one upon it.
+    /// Print a certificate request (CSR) for your existing keys, to renew your certificate before it expires.
     #[command(after_help = "Example:\n  fairpost identity request anna.id > anna.csr")]
     Request {
-        /// Your identity.
+        /// Your identity file.
         #[arg(env = "FAIRPOST_IDENTITY", value_parser = named())]
         identity: PathBuf,
     },
-    /// Put the certificate that a CA has issued into your identity.
+    /// Install the certificate that a CA has issued in your identity file.
     #[command(
         after_help = "Examples:\n  fairpost identity install anna.id anna.crt\n  fairpost identity install \
                       --cluster cluster.trust anna.id anna.cer issuer.cer\n\n\
                       If the certificate is rejected, the identity keeps its current one."
     )]
     Install {
-        /// The trust file of a cluster that must believe the certificate. Of the one in FAIRPOST_CLUSTER it is only said whether it
-        /// does.
+        /// The trust file of a cluster that must trust the certificate. A cluster in FAIRPOST_CLUSTER is checked too,
+        /// but only reported on.
         #[arg(long, value_name = "FILE", value_parser = named())]
         cluster: Option<PathBuf>,
-        /// Your identity.
+        /// Your identity file.
         #[arg(value_parser = named())]
         identity: PathBuf,
-        /// What the CA sent, in PEM, DER or PKCS #7 and in any order: the certificate and its issuers' up to the trust anchor; - for
-        /// standard input.
+        /// The files from the CA, in PEM, DER or PKCS #7 and in any order: the certificate and its issuers' up to the
+        /// trust anchor; - for standard input.
         #[arg(required = true, value_name = "CERTIFICATE")]
         certificates: Vec<PathBuf>,
     },

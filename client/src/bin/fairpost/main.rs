@@ -40,7 +40,7 @@ use exit::Exit;
 #[derive(Debug, Parser)]
 #[command(name = "fairpost", version, after_help = format!("Start here:\n  fairpost demo\n\n{}", exit::HELP))]
 pub(crate) struct Arguments {
-    /// Say on standard error what is going on.
+    /// Log what is going on to standard error.
     #[arg(short, long, global = true)]
     verbose: bool,
     #[command(subcommand)]
@@ -49,7 +49,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make keys, get them certified, hand out a card.
+    /// Create keys, get them certified, and print your card (public keys) for senders.
     #[command(subcommand)]
     Identity(identity::Subcommands),
     Seal(seal::Seal),

@@ -32,8 +32,8 @@ pub(crate) struct Pdf {
     /// Print this subject on the certificate, marked as not proved.
     #[arg(long, value_name = "TEXT", requires = "pdf")]
     subject: Option<String>,
-    /// Embed the opening from `fairpost seal --opening`: the certificate then proves what you wrote, and whoever has it
-    /// can read that.
+    /// Embed the opening (the plaintext with its salt) from `fairpost seal --opening`: the certificate then proves what
+    /// you wrote, and whoever has it can read that.
     #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
     pub(crate) opening: Option<PathBuf>,
     /// Print the URL of a verification page, also as a QR code.
@@ -48,7 +48,7 @@ pub(crate) struct Pdf {
     /// Use a key in an HSM instead, through this PKCS#11 library.
     #[arg(long, value_name = "FILE", requires_all = ["pkcs11_token", "pkcs11_key"])]
     pkcs11_module: Option<PathBuf>,
-    /// The label of the token.
+    /// The label of the PKCS#11 token.
     #[arg(long, value_name = "LABEL", requires = "pkcs11_module")]
     pkcs11_token: Option<String>,
     /// The label of the private key.

@@ -17,7 +17,7 @@ use crate::query::load_header;
 use crate::show::{VERSION, names, table};
 use crate::trust_cache::CachingClient;
 
-/// Get the proof of when you posted a mail: for notices whose day counts, accepted or not.
+/// Get proof of when you posted a mail, accepted or not: for notices where the date of sending counts.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost post --identity anna.id --cluster cluster.trust --output posting \
@@ -29,7 +29,7 @@ use crate::trust_cache::CachingClient;
 pub(crate) struct Post {
     #[command(flatten)]
     exchange: Exchange,
-    /// Make a certificate of posting that people can read, as a PDF with the proof inside.
+    /// Write a human-readable certificate of posting: a PDF with the proof embedded.
     #[arg(long)]
     pdf: bool,
     #[command(flatten)]

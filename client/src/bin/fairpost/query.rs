@@ -20,7 +20,7 @@ use crate::show::{OutputFormat, VERSION, meaning, names, print, table, word};
 use crate::trust_cache::CachingClient;
 use crate::verify::evidence::read_evidence;
 
-/// Call off a mail that you sent, if it is still undecided.
+/// Withdraw a mail that you sent, if it is still undecided.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost withdraw --identity anna.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Withdraw {
@@ -72,7 +72,7 @@ pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> 
     Ok(Exit::Yes)
 }
 
-/// Show the verdict on a mail that you sent or got.
+/// Show the verdict on a mail that you sent or received.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost status --identity anna.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Status {
@@ -117,7 +117,7 @@ impl Status {
     }
 }
 
-/// Get the proof of the verdict, whatever it is: for anybody who has the cluster's trust file.
+/// Get the proof of a mail's verdict, which anybody with the cluster's trust file can verify.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  fairpost proof --identity anna.id --cluster cluster.trust sealed.eml > proof\n  \
@@ -129,11 +129,12 @@ impl Status {
 pub(crate) struct MakeProof {
     #[command(flatten)]
     exchange: Exchange,
-    /// Prove that the mail was accepted, without what lets the proof's readers open it. For CMP2 alone.
+    /// Prove that the mail was accepted, but leave out the key that would let the proof's readers open it. For CMP2
+    /// only.
     #[arg(long, conflicts_with = "opening")]
     without_content: bool,
-    /// Make a certificate that people can read, as a PDF. The mail is inside: whoever has the certificate of an accepted mail can read
-    /// it, and the page shows its subject and attachments, unless you give --without-content.
+    /// Write a human-readable delivery certificate, as a PDF. The mail is embedded: whoever has the certificate of an
+    /// accepted mail can read it, and the page shows its subject and attachments, unless you give --without-content.
     #[arg(long)]
     pdf: bool,
     /// Embed this proof of posting, from `fairpost post` or `fairpost seal --post`.

@@ -18,14 +18,14 @@ use crate::query::{no_verdict, stands};
 use crate::show::{MailSummary, OutputFormat, meaning};
 use crate::trust_cache;
 
-/// Show who sent a sealed mail, what signing means, and until when. Signs nothing, tells nobody of the mail.
+/// Show who sent a sealed mail, what signing means, and the deadline. Signs nothing, and tells nobody about the mail.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost show --cluster cluster.trust sealed.eml")]
 pub(crate) struct Show {
-    /// The cluster's trust file: to check that the sender is who it says.
+    /// The cluster's trust file, to verify the sender's certificate.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
     cluster: Option<PathBuf>,
-    /// Your identity: to check that the mail will open for you.
+    /// Your identity file, to check that you will be able to open the mail.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_IDENTITY", value_parser = named())]
     identity: Option<PathBuf>,
     #[command(flatten)]
@@ -85,8 +85,8 @@ pub(crate) struct Open {
     exchange: Exchange,
     #[command(flatten)]
     output: Output,
-    /// Where a proof of fraud goes if the sender sealed something else than it signed [default: SEALED.ID.fraud, where ID is
-    /// the start of the exchange's id].
+    /// Where to write a proof of fraud if the sealed content differs from what the sender signed [default:
+    /// SEALED.ID.fraud, where ID is the start of the exchange's id].
     #[arg(long, value_name = "FILE", value_parser = named())]
     fraud_proof: Option<PathBuf>,
 }

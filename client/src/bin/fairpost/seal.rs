@@ -43,52 +43,54 @@ use sealed_files::SealedFiles;
 pub(crate) struct Seal {
     #[command(flatten)]
     who: IdentityArgs,
-    /// The recipient's card; - for standard input. Give it several times for several sealed mails.
+    /// The recipient's card (public keys); - for standard input. Repeat it to seal one mail for each of several
+    /// recipients.
     #[arg(long, value_name = "FILE")]
     to: Vec<PathBuf>,
-    /// The address of a recipient who has no card, in place of one: whoever has a valid certificate for it can accept the mail. It is
+    /// The address of a recipient who has no card: whoever has a valid certificate for it can accept the mail. It is
     /// sealed under cmp1.
     #[arg(long, value_name = "ADDRESS", value_parser = address::read)]
     to_address: Vec<Address>,
     #[command(flatten)]
     cluster: Cluster,
-    /// Who can read the mail once it is released. Without this: cmp2 for those with a card.
+    /// Who can read the mail once it is released. The default is cmp2 for recipients with a card.
     #[arg(long, value_enum, env = "FAIRPOST_PROTOCOL")]
     protocol: Option<Choice>,
     /// How long the recipient has to accept: 12h, 3d, 2w, 14 days.
     #[arg(long, value_name = "TIME", default_value = "3d", env = "FAIRPOST_EXPIRES", value_parser = span)]
     expires: Span,
-    /// Write the sealed part alone, not a mail around it.
+    /// Write only the sealed part, without a cover mail around it.
     #[arg(long)]
     bare: bool,
-    /// Seal the file byte for byte, with the lines that are for its sender alone, such as Bcc.
+    /// Seal the file byte for byte, including header fields that are private to the sender, such as Bcc.
     #[arg(long)]
     as_is: bool,
-    /// Don't ask the cluster for the time and for its newest trust. Without this it has two seconds to answer.
+    /// Don't ask the cluster for the time and for its latest trust file. By default it gets two seconds to answer.
     #[arg(long, env = "FAIRPOST_OFFLINE", value_parser = FalseyValueParser::new())]
     offline: bool,
-    /// Have the cluster confirm at once when the mail was posted, and write the proof of that to this file. For one recipient.
+    /// Have the cluster confirm at once when the mail was posted, and write the proof of that to this file. For one
+    /// recipient.
     #[arg(long, value_name = "FILE", value_parser = named())]
     post: Option<PathBuf>,
-    /// Write the opening of the mail's commitment to this file, or for several recipients into this directory. With it
-    /// you can prove what you wrote even if the mail is never accepted. It contains the mail unencrypted, and can't be
-    /// made later.
+    /// Write the opening (the plaintext with the salt of its commitment) to this file, or for several recipients into
+    /// this directory. With it you can prove what you wrote even if the mail is never accepted. It contains the mail
+    /// unencrypted, and can't be recreated later.
     #[arg(long, value_name = "FILE", value_parser = named())]
     opening: Option<PathBuf>,
-    /// Write to this file instead of standard output: whole, or not at all. In a folder, each recipient's mail gets a file with
-    /// the address as its name.
+    /// Write to this file instead of standard output, atomically. In a directory, each recipient's mail gets a file
+    /// named after the address.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// The mail (RFC 5322), headers and all; - or nothing for standard input.
+    /// The mail (RFC 5322), with its header; - or nothing for standard input.
     #[arg(default_value = "-")]
     mail: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Choice {
-    /// Whoever holds the sealed mail and the cluster's token.
+    /// Anybody who has the sealed mail and the cluster's release token.
     Cmp1,
-    /// The recipient and the sender, with the cluster's token. Not the cluster.
+    /// Only the recipient and the sender, with the cluster's release token. Not the cluster.
     Cmp2,
 }
 

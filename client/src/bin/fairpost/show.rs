@@ -10,10 +10,10 @@ use serde::Serialize;
 /// The version of all JSON forms here.
 pub(crate) const VERSION: u32 = 1;
 
-/// How to show something.
+/// The output format.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct OutputFormat {
-    /// How to show it. The JSON form is stable, and has a version.
+    /// The output format. The JSON form is stable and versioned.
     #[arg(short = 'o', long = "format", value_enum, default_value_t)]
     format: Format,
 }

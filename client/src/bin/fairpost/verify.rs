@@ -29,7 +29,7 @@ use crate::show::{OutputFormat, VERSION, meaning, names, table, word};
 use evidence::{Evidence, find_sealed, no_proof, read_evidence};
 use extra_checks::ExtraChecks;
 
-/// Judge a proof, with nothing but the cluster's trust file. No network.
+/// Verify a proof offline, with only the cluster's trust file.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output \
@@ -47,18 +47,19 @@ use extra_checks::ExtraChecks;
 pub(crate) struct Verify {
     #[command(flatten)]
     cluster: Cluster,
-    /// The sealed mail that the proof is about: shows that it opens to what the sender signed. A certificate has it inside.
+    /// The sealed mail that the proof is about, to verify that it decrypts to what the sender signed. A delivery
+    /// certificate has it embedded.
     #[arg(long, value_name = "SEALED")]
     mail: Option<PathBuf>,
-    /// The opening of the mail's commitment: shows what the sender wrote, also if it was never accepted. May be a
-    /// certificate or a saved mail that has it inside.
+    /// The opening (the plaintext with the salt of its commitment): shows what the sender wrote, also if it was never
+    /// accepted. May be a certificate or a saved mail that contains it.
     #[arg(long, value_name = "FILE", value_parser = named())]
     opening: Option<PathBuf>,
     /// Require a PDF with a seal from a CA in this PEM file. Include the CA of the time-stamp service.
     #[arg(long, value_name = "FILE", value_parser = named())]
     seal_ca: Option<PathBuf>,
-    /// Write the mail that was proved to this file, to be read. Nothing is written unless the proof holds and the content was
-    /// shown to match.
+    /// Write the mail that was proved to this file, to be read. Nothing is written unless the proof is valid and the
+    /// content was shown to match.
     #[arg(long, value_name = "FILE", value_parser = named())]
     output: Option<PathBuf>,
     #[command(flatten)]

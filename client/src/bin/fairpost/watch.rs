@@ -16,10 +16,10 @@ use crate::files::{Exchange, block_on};
 use crate::query::load_header;
 use crate::show::{OutputFormat, VERSION, meaning, word};
 
-/// Wait for the verdict on a mail that you sent or got, and show it as soon as there is one.
+/// Wait for the verdict on a mail that you sent or received, and show it as soon as there is one.
 ///
-/// It goes on while servers come and go. It ends without a verdict when none can be reached for as long as --timeout
-/// says, or when nobody reads its output any more.
+/// It keeps waiting when servers fail or restart. It exits without a verdict when none can be reached for as long as
+/// --timeout says, or when nobody reads its output any more.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost watch --identity anna.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Watch {

@@ -15,17 +15,17 @@ use crate::files::{block_on, named};
 use crate::show::{OutputFormat, VERSION, table};
 use crate::trust_cache;
 
-/// Say whose an identity is, until when, whether a cluster believes it, and what to do if it does not.
+/// Show an identity's owner and expiry, whether a cluster trusts it, and what to do if it does not.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost identity check --cluster cluster.trust anna.id\n\n\
                         Exit codes: 0 valid, 1 error, 4 the identity is not trusted, 64 wrong usage.")]
 pub(crate) struct Check {
-    /// The cluster's trust file: to see whether it believes the identity.
+    /// The cluster's trust file, to check whether the cluster trusts the identity.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
     cluster: Option<PathBuf>,
     #[command(flatten)]
     form: OutputFormat,
-    /// Your identity.
+    /// Your identity file.
     #[arg(env = "FAIRPOST_IDENTITY", value_parser = named())]
     identity: PathBuf,
 }
@@ -122,7 +122,7 @@ impl Report {
 
     fn table(&self) -> String {
         let cluster = match (self.believed, &self.cluster) {
-            (Some(true), Some(cluster)) => format!("{cluster} believes it"),
+            (Some(true), Some(cluster)) => format!("{cluster} trusts it"),
             (_, Some(cluster)) => format!("{cluster} does NOT trust it"),
             (_, None) => "not checked: give --cluster to check it".to_owned(),
         };
