@@ -392,7 +392,7 @@ async fn sealed_mails_for_customers_get_a_link() {
     for _ in 0..2 {
         assert_eq!(
             postfix.send("eve@example.net", &["bea@example.com"], &sealed).await,
-            ["250 2.0.0 handed on"]
+            ["250 2.0.0 forwarded"]
         );
         arrived.push(next().await);
     }
@@ -417,7 +417,7 @@ async fn sealed_mails_for_customers_get_a_link() {
         ("eve@example.org", sealed.as_str()),
         ("ben@example.net", sealed.as_str()),
     ] {
-        assert_eq!(postfix.send("", &[to], mail).await, ["250 2.0.0 handed on"]);
+        assert_eq!(postfix.send("", &[to], mail).await, ["250 2.0.0 forwarded"]);
         assert_eq!(next().await, mail);
     }
 }
