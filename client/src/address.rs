@@ -1,8 +1,9 @@
-//! Addresses as people type them, in the one form that all signatures have.
+//! Normalizes mail addresses to the canonical form that is signed.
 //!
-//! Terms name addresses with domains in lower case and ASCII only ([`Address`]), and level 1 compares them byte by byte. Capitals in a
-//! domain mean nothing (RFC 5321 §2.4), and one with other letters has a form in ASCII (RFC 5891): both are written as needed.
-//! In front of the `@` every letter stays as it is: there, only the domain's own server knows what capitals mean.
+//! Terms name addresses with domains in lower case and ASCII only ([`Address`]), and level 1 compares them byte by
+//! byte. Domains are case-insensitive (RFC 5321 §2.4), and an internationalized domain has an ASCII form (RFC 5891):
+//! both are converted. The local part stays as it is, because only the domain's own server knows whether its case
+//! matters.
 
 use fairpost_proto::terms::{Address, AddressError};
 

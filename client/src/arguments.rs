@@ -1,4 +1,4 @@
-//! What `-` means in the path arguments of Fairpost's commands. No part of the SDK.
+//! What `-` means in the path arguments of Fairpost's commands. Not part of the SDK.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,8 @@ pub fn named() -> impl TypedValueParser<Value = PathBuf> {
     })
 }
 
-/// Has every path argument of a command and its verbs refuse `-`, unless its help offers standard input or output.
+/// Has every path argument of a command and its subcommands refuse `-`, unless its help offers standard input or
+/// output.
 pub fn refuse_dash(command: Command) -> Command {
     let refuse = |argument: Arg| {
         let is_path = argument.get_value_parser().type_id() == ValueParser::path_buf().type_id();

@@ -1,12 +1,13 @@
-//! A certificate authority for development: two files in a folder, and it issues what Fairpost asks of a certificate.
+//! A certificate authority for development: two files in a directory, which issue certificates that meet Fairpost's
+//! requirements.
 //!
 //! | file | what it is |
 //! |---|---|
 //! | `ca.crt` | its own certificate: the trust anchor |
 //! | `ca.key` | its Ed25519 key, PKCS #8 in PEM, mode 0600 |
 //!
-//! It believes whoever can read its key. A real cluster names the CA of a provider, who checks that an address is its
-//! owner's.
+//! Anybody who can read its key can issue any certificate. A real cluster names the CA of a provider, who checks that
+//! an address belongs to the applicant.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -28,9 +29,9 @@ use zeroize::Zeroizing;
 use crate::authentication::Authentication;
 use crate::{pem, secret_file, x509};
 
-/// The CA's certificate in its folder.
+/// The CA's certificate in its directory.
 pub const CERTIFICATE: &str = "ca.crt";
-/// The CA's key in its folder.
+/// The CA's key in its directory.
 pub const KEY: &str = "ca.key";
 
 /// How long the CA's own certificate lasts, in days: ten years.
@@ -44,7 +45,7 @@ pub enum Error {
     /// The key can't be read or written.
     #[error(transparent)]
     File(#[from] secret_file::Error),
-    /// The folder or the certificate can't be read or written.
+    /// The directory or the certificate can't be read or written.
     #[error("{path}: {source}")]
     Io {
         /// Which.
@@ -78,7 +79,7 @@ pub enum Error {
     /// The CA's certificate is not one, or a certificate can't be made.
     #[error("the certificate: {0}")]
     Certificate(rcgen::Error),
-    /// The request is not one, or its signature does not hold.
+    /// The request is not one, or its signature does not verify.
     #[error("the certificate request: {0}")]
     Request(rcgen::Error),
     /// The request is for a key that Fairpost does not use.
@@ -114,8 +115,9 @@ pub fn init(folder: &Path, name: &str, now: Timestamp) -> Result<Vec<u8>, Error>
     init_for_domains(folder, name, &[], now)
 }
 
-/// The same, bound by name constraints (RFC 5280 §4.2.1.10): no server and no judge believes what it certifies for an address elsewhere than at these
-/// domains. With a dot in front, a domain stands for all below it. Without any it is not bound. Only clusters of level 2 believe a bound CA at all.
+/// The same, bound by name constraints (RFC 5280 §4.2.1.10): no server and no judge trusts what it certifies for an
+/// address elsewhere than at these domains. With a dot in front, a domain stands for all below it. Without any it is
+/// not bound. Only clusters of level 2 trust a bound CA at all.
 pub fn init_for_domains(
     folder: &Path,
     name: &str,

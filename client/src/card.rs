@@ -1,4 +1,4 @@
-//! Cards: what a sender must have of a recipient, as a text that can be mailed and pasted.
+//! Cards: a recipient's certified public keys, as a text that can be mailed and pasted.
 
 use fairpost_proto::armor;
 use fairpost_proto::card as proto;
@@ -10,7 +10,7 @@ use fairpost_proto::trust::Trust;
 
 use crate::pem;
 
-/// Why a card is not taken.
+/// Why a card is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The text holds no card.
@@ -30,7 +30,7 @@ pub enum Error {
     Card(#[from] proto::Error),
 }
 
-/// A well-formed card. Whether it is its owner's is for [`Card::check`] to say.
+/// A recipient's certified public keys, well-formed but not yet verified: [`Card::check`] verifies them.
 #[derive(Clone, Debug)]
 pub struct Card(Signed<proto::Card>);
 
@@ -41,7 +41,7 @@ impl Card {
         Ok(Self(Signed::parse(&bytes)?))
     }
 
-    /// Checks that an anchor of the cluster vouches, now, for its owner's certificate, and that the owner signed it.
+    /// Checks that a CA of the cluster certifies the card's owner now, and that the owner signed the card.
     pub fn check(&self, trust: &Trust, now: Timestamp) -> Result<(), Error> {
         proto::check(self.0.bytes(), trust.view().anchors(), now)?;
         Ok(())

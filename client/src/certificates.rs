@@ -1,7 +1,7 @@
-//! Certificates as authorities hand them out: in PEM, DER or PKCS #7, in any order, with others beside them.
+//! X.509 certificates as CAs deliver them: in PEM, DER or PKCS #7, in any order, possibly with unrelated ones.
 //!
-//! Windows' authorities save `.cer` (DER or PEM) and `.p7b` (PKCS #7), others send PEM with texts between, or a whole bundle. All
-//! of that is read. Which certificate is whose is known by its key, and what leads up from it by names and signatures:
+//! Windows' CAs save `.cer` (DER or PEM) and `.p7b` (PKCS #7), others send PEM with texts between, or a whole bundle.
+//! All of that is read. The owner's certificate is found by its key, and its chain by names and signatures:
 //! [`Identity::certify`](crate::Identity::certify).
 
 pub(crate) mod asn1;
@@ -66,7 +66,7 @@ pub struct CertificateBundle {
 }
 
 impl CertificateBundle {
-    /// Reads all certificates in a file, in whatever form an authority gave them.
+    /// Reads all certificates in a file, in whatever form a CA gave them.
     ///
     /// # Errors
     ///

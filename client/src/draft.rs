@@ -1,7 +1,8 @@
-//! A mail before it is sealed: what is private in it stays behind, and what its sender should know is said.
+//! Prepares a mail for sealing: removes its private header fields, and collects warnings for its sender.
 //!
-//! Whoever opens a sealed mail has every byte of it for good. Mail servers take out lines such as `Bcc:` before they deliver; here
-//! nobody does after the sealing. So a program reads its mail as a [`Draft`], says the [`Warning`]s, and seals the draft:
+//! Whoever opens a sealed mail gets every byte of it. Mail servers remove fields such as `Bcc:` before they deliver,
+//! but nobody can do that after sealing. So a program reads its mail as a [`Draft`], shows the [`Warning`]s, and seals
+//! the draft:
 //!
 //! ```
 //! # use std::io::Cursor;
@@ -23,11 +24,12 @@
 //!
 //! # Guarantees
 //!
-//! - Of a mail's header, and of those of mails forwarded in it, the lines that are for the sender alone are left out
+//! - Of a mail's header, and of those of mails forwarded in it, the fields that are private to the sender are left out
 //!   (`private_headers`; test `private_lines_stay_behind_however_saved`). All other bytes stay as they are.
-//! - What is signed in the mail stays whole, since its signature would break: the lines in it are named instead
-//!   ([`Warning::Kept`]). A mail that is attached in base64 is not looked into.
-//! - What is no mail is sealed as it is, with a warning. Nobody is asked to sign for nothing ([`Error::Empty`]).
+//! - What is signed in the mail stays whole, since its signature would break: the lines in it are reported instead
+//!   ([`Warning::Kept`]). A mail that is attached in base64 is not inspected.
+//! - A file that is not a mail is sealed as it is, with a warning. Nobody is asked to sign for an empty mail
+//!   ([`Error::Empty`]).
 //! - Memory does not grow with the mail (`tests/long_draft.rs`).
 
 mod header;
@@ -60,7 +62,7 @@ pub enum Error {
     Io(#[from] io::Error),
 }
 
-/// A mail without its private lines, to be read as often as one likes.
+/// A mail without its private header fields, which can be read any number of times.
 #[derive(Debug)]
 pub struct Draft<M> {
     mail: M,
@@ -74,7 +76,7 @@ pub struct Draft<M> {
 }
 
 impl<M: Read + Seek> Draft<M> {
-    /// Looks at `mail`, from where it stands to its end.
+    /// Scans `mail`, from its current position to its end.
     ///
     /// # Errors
     ///

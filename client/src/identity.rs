@@ -1,4 +1,4 @@
-//! Who somebody is: the keys, the address, and the certificate that ties them together, in one file.
+//! A user's identity: the keys, the address, and the certificate that ties them together, in one file.
 //!
 //! # Specification
 //!
@@ -12,11 +12,11 @@
 //!
 //! # Guarantees
 //!
-//! - The file has mode 0600, and is not read with any other that lets others in ([`Identity::create`],
-//!   [`Identity::load`]; test `an_identity_that_others_may_read_is_refused`).
+//! - The file has mode 0600, and is refused if other users can access it ([`Identity::create`], [`Identity::load`];
+//!   test `an_identity_that_others_may_read_is_refused`).
 //! - A certificate in it is for its key and its address ([`Identity::certify`], [`Identity::load`]; test
 //!   `a_certificate_for_another_key_or_address_is_not_taken`).
-//! - A certificate whose signature does not hold under its issuer's never takes the place of another one
+//! - A certificate whose signature does not verify under its issuer's never replaces another one
 //!   ([`Identity::certify`]; tests in `tests/promises/identity.rs`).
 
 mod advice;
@@ -57,7 +57,7 @@ const SEALING_KEY: &str = "FAIRPOST SEALING KEY";
 const TITLE: &str = "Fairpost identity of ";
 const WARNING: &str = "Keep this file secret: whoever has it signs in your name, and reads your mail.";
 
-/// What is wrong with an identity, or can't be done with it.
+/// Why an identity can't be read, written or used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file can't be read or written, or others may read it.
@@ -122,7 +122,7 @@ pub enum Error {
     Sign(#[from] cose::Error),
 }
 
-/// Somebody's keys, address and, once a CA has issued it, certificate.
+/// A user's keys, address and, once a CA has issued it, certificate.
 ///
 /// The keys are wiped from memory when it is dropped.
 pub struct Identity {
@@ -149,12 +149,12 @@ impl Identity {
         Self::parse(&text).map_err(|error| text::mistaken(path, &text).map_or(error, Error::File))
     }
 
-    /// Writes a file that is not there yet.
+    /// Writes the identity to a file that must not exist yet.
     pub fn create(&self, path: &Path) -> Result<(), Error> {
         Ok(secret_file::create(path, &self.to_text()?)?)
     }
 
-    /// Writes the file anew, in one step.
+    /// Replaces the identity's file atomically.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         Ok(secret_file::replace(path, &self.to_text()?)?)
     }
@@ -215,9 +215,10 @@ impl Identity {
         Ok(text)
     }
 
-    /// Takes over the certificates in a PEM text, if they suit the identity's key and its address now.
+    /// Installs the certificates in a PEM text, if they are valid for the identity's key and its address now.
     ///
-    /// [`Identity::certify`] reads all that authorities send, asks whether a cluster believes it, and has more to say.
+    /// [`Identity::certify`] reads every format that CAs send, checks that a cluster trusts the result, and reports
+    /// more.
     pub fn install(&mut self, certificates: &str, now: Timestamp) -> Result<(), Error> {
         let bundle = CertificateBundle::read(certificates.as_bytes()).map_err(|error| match error {
             certificates::Error::Damaged(problem) => x509::Error::Pem(problem),
@@ -301,7 +302,8 @@ impl Identity {
     }
 }
 
-/// What follows [`TITLE`] in the first line that begins with it. People and editors leave something above, and mail programs quote.
+/// What follows [`TITLE`] in the first line that begins with it. People and editors leave something above, and mail
+/// programs quote.
 fn titled(preamble: &str) -> Option<&str> {
     preamble.lines().find_map(|line| {
         let mut words = armor::unquoted(line).split_whitespace();

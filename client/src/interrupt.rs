@@ -1,4 +1,4 @@
-//! Being told to end: by Ctrl-C, by SIGTERM, or since the terminal goes away. Whoever has files that must not stay listens for it.
+//! Termination signals: Ctrl-C, SIGTERM and SIGHUP. A program listens for them to remove its temporary files.
 
 use std::{fs, io};
 

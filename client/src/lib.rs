@@ -1,36 +1,53 @@
-//! What senders, recipients and judges do with Fairpost: sealing, opening, proving.
+//! The Rust SDK of Fairpost: seals, opens and withdraws certified mail, and verifies proofs.
 //!
-//! Fairpost is certified e-mail: the recipient can read a mail if and only if the sender can prove that it was delivered.
-//! A cluster of servers decides; this library is everybody else's part.
+//! With certified mail, the recipient can read a mail if and only if the sender can prove that it was delivered. The
+//! trusted third party is a Byzantine-fault-tolerant cluster of servers. This library is its client, for senders,
+//! recipients and whoever verifies a proof.
 //!
-//! | who | does what | with |
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | exchange | the protocol run for one mail and one recipient |
+//! | verdict | its final outcome: released, withdrawn, refused or expired |
+//! | token | the cluster's threshold signature on a verdict; that for "released" decrypts the mail |
+//! | to seal | to encrypt a mail to that future token, and sign its terms |
+//! | lock | the mail's encrypted file key |
+//! | NRO, NRR | non-repudiation of origin and of receipt: what the sender signs, and the recipient's receipt |
+//! | card | a recipient's certified public keys |
+//! | CMP1, CMP2 | the protocols: a released mail opens for anybody who has it, or only for its two parties |
+//! | judge | whoever verifies a proof |
+//!
+//! # Where to start
+//!
+//! | who | task | API |
 //! |---|---|---|
-//! | everybody | knows which cluster is meant | [`trust`]: the file `cluster.trust` |
-//! | sender, recipient | have keys and a certificate | [`Identity`], in a file of mode 0600 |
-//! | recipient | hands out a card | [`Identity::card`], [`Card`] |
-//! | sender | seals a mail, and sends it | [`seal::seal`], [`mail::pack()`] |
-//! | recipient | looks at it, and opens or refuses it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
-//! | sender | has it proved when it was posted | [`Client::post`], [`PostingProof`] |
-//! | sender | proves what she wrote, accepted or not | [`seal::seal_with_opening`], [`opening`] |
-//! | sender | withdraws it, or proves what became of it | [`Client::withdraw`], [`Client::proof`] |
-//! | everybody | takes a card, a certificate, a trust file out of a saved mail | [`saved`] |
-//! | either | asks where it stands | [`Client::status`] |
-//! | judge | verifies a proof, offline | [`verify`] |
-//! | everybody | reads a proof, as a PDF | [`certificate`] |
-//! | provider | seals that PDF; judges verify the seal | [`pades`] |
+//! | everybody | load the cluster's trust file, `cluster.trust` | [`trust`] |
+//! | sender, recipient | keep keys and a certificate | [`Identity`], in a file of mode 0600 |
+//! | recipient | publish a card | [`Identity::card`], [`Card`] |
+//! | sender | seal a mail, and wrap it for sending | [`seal::seal`], [`mail::pack()`] |
+//! | recipient | inspect it, and open or refuse it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
+//! | sender | prove when it was posted | [`Client::post`], [`PostingProof`] |
+//! | sender | prove its content, accepted or not | [`seal::seal_with_opening`], [`opening`] |
+//! | sender | withdraw it, or prove its verdict | [`Client::withdraw`], [`Client::proof`] |
+//! | everybody | extract a card, a certificate or a trust file from a saved mail | [`saved`] |
+//! | sender, recipient | query its status | [`Client::status`] |
+//! | judge | verify a proof offline | [`verify`] |
+//! | everybody | render a proof as a delivery certificate (PDF) | [`certificate`] |
+//! | provider, judge | sign that PDF, and verify the signature | [`pades`] |
 //!
-//! `examples/first_mail.rs` goes through all of it on one page. [`ca`] is an authority for development.
+//! `examples/first_mail.rs` shows the whole flow on one page. [`ca`] is a CA for development.
 //!
 //! # Relies on
 //!
-//! - The trust file is from a source that its holder trusts. Nothing else is believed: no server, no mail, no proof.
+//! - The trust file comes from a trusted source. Nothing else is trusted: no server, no mail, no proof.
 //! - This machine's clock is within five minutes of the cluster's.
 //!
 //! # Guarantees
 //!
 //! - Nothing is signed before everything that can be checked has been ([`client`], [`sealed_mail`]).
-//! - Nothing of a mail is handed over before its content has been checked ([`Client::open`]).
-//! - Memory does not grow with a mail: what must be kept is in [`spool`].
+//! - No byte of a mail is returned before its content has been verified ([`Client::open`]).
+//! - Memory does not grow with a mail: large data is buffered on disk ([`spool`]).
 
 #![deny(missing_docs)]
 

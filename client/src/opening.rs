@@ -1,4 +1,4 @@
-//! The opening of a mail's commitment: with it the sender proves what she wrote, also if it was never accepted.
+//! The opening of a mail's commitment: with it the sender proves a mail's content, even if it was never accepted.
 //!
 //! # Specification
 //!

@@ -77,8 +77,8 @@ pub(crate) fn parse(text: &str) -> Result<(&str, Vec<Block>), Error> {
     Ok((preamble, blocks))
 }
 
-/// What the armoured block of this label holds; `several` makes the error for so many that differ. A saved mail may have the
-/// same block again, as HTML or quoted: one that can't be read is passed over if another can.
+/// What the armoured block of this label holds; `several` makes the error for so many that differ. A saved mail may
+/// have the same block again, as HTML or quoted: one that can't be read is passed over if another can.
 pub(crate) fn only<E: From<armor::Error>>(
     label: &'static str,
     text: &str,

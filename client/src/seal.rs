@@ -1,8 +1,9 @@
-//! Sealing a mail: draws up the terms, locks the mail, signs the NRO. Purely local; nobody is asked.
+//! Sealing a mail: draws up the terms, encrypts the mail, and signs the sender's statement (NRO). No server is
+//! contacted.
 //!
-//! [`seal`] takes any bytes, and the recipient's card; [`seal_to_address`] makes do without one. What people write goes through a [`Draft`](crate::draft::Draft) first, which leaves out what is private
-//! and has warnings for its sender; [`clock`] tells whether this machine dates it rightly, and [`wording`] has the text around it
-//! in other languages.
+//! [`seal`] takes any bytes, and the recipient's card; [`seal_to_address`] works without a card. What people write goes
+//! through a [`Draft`](crate::draft::Draft) first, which leaves out what is private and has warnings for its sender;
+//! [`clock`] tells whether this machine has the right time, and [`wording`] customizes the text of the cover mail.
 
 pub mod clock;
 pub mod wording;
@@ -24,7 +25,7 @@ use crate::card::{self, Card};
 use crate::identity::{self, Identity};
 use crate::spool::Spool;
 
-/// Why a mail was not sealed. Nothing that counts has left the caller's hands.
+/// Why a mail was not sealed. Nothing binding has left the caller.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The identity can't sign.
@@ -58,15 +59,15 @@ pub enum Error {
     Io(#[from] io::Error),
 }
 
-/// How to seal. Can be kept, for any number of mails.
+/// How to seal. One value can be reused for any number of mails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Who can read the mail once it is released. CMP2.
+    /// Who can read the mail once it is released. The default is CMP2.
     pub protocol: Protocol,
-    /// How long the recipient has to accept; whole seconds. Three days.
+    /// How long the recipient has to accept, in whole seconds. The default is three days.
     pub lifetime: Span,
-    /// The time of sealing: the terms begin with it, and certificates must be valid at it. None: what this machine's clock
-    /// says when [`seal`] is called.
+    /// The time of sealing: the terms begin with it, and certificates must be valid at it. None: what this machine's
+    /// clock says when [`seal`] is called.
     pub now: Option<Timestamp>,
 }
 
@@ -124,8 +125,8 @@ pub fn seal(
 /// Seals `mail` from `identity` to an address alone: writes the sealed part to `out`.
 ///
 /// Any certificate for the address that the cluster trusts signs the receipt, also one that is issued after the mail
-/// was sealed. Only [`Protocol::Cmp1`] does without the recipient's keys: whoever has the sealed mail can read it once
-/// it is released, so seal with [`seal`] where there is a card. All else is as there.
+/// was sealed. Only [`Protocol::Cmp1`] works without the recipient's keys: whoever has the sealed mail can read it once
+/// it is released, so seal with [`seal`] where there is a card. Otherwise it behaves like that function.
 ///
 /// # Errors
 ///

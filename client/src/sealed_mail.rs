@@ -1,25 +1,26 @@
-//! A sealed mail in hand: what it says, and everything about it that can be checked before anything is signed.
+//! A received sealed mail: what it says, and everything about it that can be checked before anything is signed.
 //!
 //! # Specification
 //!
-//! [`SealedMail::read`] finds the sealed part (in a mail, a forwarded mail, or bare) and takes it only if it holds
-//! together: the NRO is signed by the key of its certificate, the body is the one that the NRO is about, and the body has
-//! the one stanza of this exchange. [`SealedMail::check`] asks what a cluster has to do with it: whether an anchor vouches
-//! for the sender, and the terms are within the rules. [`SealedMail::lock_for`] opens, in CMP2, the reader's own copy of
-//! the lock. A receipt is signed only after all three.
+//! [`SealedMail::read`] finds the sealed part (in a mail, a forwarded mail, or bare) and accepts it only if it is
+//! consistent: the NRO is signed by the key of its certificate, the body is the one that the NRO is about, and the body
+//! has the one stanza of this exchange. [`SealedMail::check`] checks it against a cluster: whether a trusted CA
+//! certifies the sender, and the terms are within the rules. [`SealedMail::lock_for`] opens, in CMP2, the reader's own
+//! copy of the lock. A receipt is signed only after all three.
 //!
-//! All but opening takes the sealed part's **header** alone: the container's with the NRO, and the age file's with the lock. It
-//! is a few kilobytes, however long the mail. [`SealedMail::read_header`] reads no more, also where the mail was cut behind it,
-//! and [`SealedMail::header`] gives its bytes to be saved. They are the sealed part's own first bytes, cut where the content
-//! begins: so there is no second format, and whatever reads a sealed mail's header reads them.
+//! Everything but opening needs only the sealed part's **header**: the container's with the NRO, and the age file's
+//! with the lock. It is a few kilobytes, however long the mail. [`SealedMail::read_header`] reads no more, also where
+//! the mail was truncated after it, and [`SealedMail::header`] gives its bytes to be saved. They are the sealed part's
+//! own first bytes, cut where the content begins: so there is no second format, and whatever reads a sealed mail's
+//! header reads them.
 //!
 //! # Guarantees
 //!
-//! What was checked is what is opened: the sealed part lies in an unlinked file of this process from the first check on
-//! ([`Spool`]), until the mail is dropped or does without ([`SealedMail::without_part`]).
+//! What was checked is what is opened: the sealed part is kept in an unlinked file of this process from the first check
+//! on ([`Spool`]), until the mail is dropped or releases it ([`SealedMail::without_part`]).
 //!
-//! The NRO is signed, and is checked however little was read. The lock is covered by the body's digest alone: one that was read
-//! with the header, and was exchanged by somebody, makes a proof that does not show the content, and no other harm.
+//! The NRO is signed, and is checked however little was read. The lock is covered by the body's digest alone: one that
+//! was read with the header, and was tampered with, makes a proof that does not show the content, and no other harm.
 
 mod age_header;
 
@@ -54,7 +55,7 @@ const CUT: &str = "the sealed mail is truncated inside its lock (the encrypted f
 const EMPTY: &str = "an empty attachment in its place: the file is truncated there, or your mail program left the \
                      content out. Have it download the whole mail, save that, and give it";
 
-/// Why a sealed mail is not taken.
+/// Why a sealed mail is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// There is no sealed part in it.
@@ -85,7 +86,7 @@ pub enum Error {
     Io(#[from] io::Error),
 }
 
-/// A sealed mail that holds together. Whether its sender is who it says is for [`SealedMail::check`] to say.
+/// A sealed mail that is internally consistent. [`SealedMail::check`] verifies its sender.
 #[derive(Debug)]
 pub struct SealedMail {
     part: Option<Spool>,
@@ -115,12 +116,14 @@ impl SealedMail {
         Ok(Self { part: Some(part), body, size, nro, lock, is_whole: true })
     }
 
-    /// Reads a mail's header alone: of a bare sealed part, or what [`SealedMail::header`] gave, nothing much behind it; a mail
-    /// around it to its end, for there may be a second one. Either may be cut anywhere behind the NRO.
+    /// Reads only a sealed mail's header. Of a bare sealed part, or the output of [`SealedMail::header`], little more
+    /// than the header is read; a cover mail is read to its end, because it may contain a second sealed part. Either
+    /// may be truncated anywhere after the NRO.
     ///
-    /// It does for [`Client::status`], [`Client::watch`], [`Client::withdraw`], [`Client::refuse`] and [`Client::proof`]. If the lock
-    /// was cut off as well, a proof under CMP2 takes [`Disclosure::Acceptance`]. [`Client::open`], [`Client::redeem`],
-    /// [`SealedMail::part`] and [`SealedMail::unlock`] fail: for them [`SealedMail::read`] the whole mail.
+    /// The header is enough for [`Client::status`], [`Client::watch`], [`Client::withdraw`], [`Client::refuse`] and
+    /// [`Client::proof`]. If the lock was cut off as well, a proof under CMP2 requires [`Disclosure::Acceptance`].
+    /// [`Client::open`], [`Client::redeem`], [`SealedMail::part`] and [`SealedMail::unlock`] fail: for them
+    /// [`SealedMail::read`] the whole mail.
     ///
     /// [`Client::status`]: crate::Client::status
     /// [`Client::watch`]: crate::Client::watch
@@ -158,8 +161,8 @@ impl SealedMail {
         Ok(mail)
     }
 
-    /// The header's bytes: what to save of a mail whose verdict is awaited, for [`SealedMail::read_header`] after a restart. They are
-    /// how the sealed part begins, up to where its content does.
+    /// The header's bytes: what to save of a mail whose verdict is awaited, for [`SealedMail::read_header`] after a
+    /// restart. They are how the sealed part begins, up to where its content does.
     pub fn header(&self) -> Vec<u8> {
         let header = letter::write_header(&self.nro);
         // It was read from such a container: so its length fits.
@@ -168,23 +171,25 @@ impl SealedMail {
         [mail::MAGIC, &length, &header, lock].concat()
     }
 
-    /// Whether all of it was read, and the body is the one that the sender signed; not after [`SealedMail::read_header`].
+    /// Whether all of it was read, and the body is the one that the sender signed; not after
+    /// [`SealedMail::read_header`].
     pub const fn is_whole(&self) -> bool {
         self.is_whole
     }
 
-    /// The same mail without its sealed part, which takes an open file and as much room on disk as the mail is long. The rest
-    /// is all that it takes to ask the cluster, also for a proof. From then on [`SealedMail::part`], [`SealedMail::unlock`] and
+    /// The same mail without its sealed part, which occupies a file descriptor and the mail's size on disk. The rest is
+    /// enough to query the cluster, also for a proof. From then on [`SealedMail::part`], [`SealedMail::unlock`] and
     /// [`Client::open`](crate::Client::open) fail: for them the mail must be read again.
     #[must_use]
     pub fn without_part(self) -> Self {
         Self { part: None, ..self }
     }
 
-    /// That it is for this cluster, within its rules, and from whom it says: an anchor vouches for the sender now.
+    /// Checks that the mail is for this cluster, is within its rules, and is from whom it claims: a trusted CA
+    /// certifies the sender now.
     ///
-    /// The clock that says `now` may be slow by [`WINDOW`], as for requests: a mail that was sealed so little later is
-    /// checked as at that moment.
+    /// The clock that says `now` may be slow by [`WINDOW`], as for requests: a mail that was sealed up to that much
+    /// later is checked as at that moment.
     pub fn check(&self, trust: &Trust, now: Timestamp) -> Result<(), evidence::Error> {
         self.check_in(trust.view(), now)
     }
@@ -249,7 +254,8 @@ impl SealedMail {
     }
 }
 
-/// Finds the sealed part, and tells how long it is. Mail programs save a mail without what they have not downloaded or have taken out.
+/// Finds the sealed part, and tells how long it is. Mail programs save a mail without what they have not downloaded or
+/// have taken out.
 fn find(input: impl Read, out: impl Write) -> Result<u64, Error> {
     match mail::find(input, out)?.size {
         0 => Err(mail::Error::NoSealedPart { seen: EMPTY.to_owned() }.into()),

@@ -4,14 +4,14 @@
 //!
 //! - A file is made with mode 0600, and one that others can open is not read (`read`; test
 //!   `a_file_that_others_may_read_is_refused`).
-//! - A file is made or replaced whole, or not at all; a link, a pipe, a device or what a process has open, such as
+//! - A file is created or replaced atomically; a link, a pipe, a device or what a process has open, such as
 //!   `/dev/stdout`, stays what it is ([`Destination`]; tests `a_link_stays_one_and_its_target_changes`,
 //!   `a_pipe_stays_one_and_its_reader_gets_all`, `what_a_process_has_open_is_added_to`).
-//! - A file that may not be written is not replaced either, though its folder would allow it ([`Destination::find`]; test
-//!   `a_write_protected_file_is_not_replaced_and_nothing_is_signed`).
-//! - One that can't be replaced, since something is mounted there, is refused before anything is done (`is_mounted`; test
-//!   `a_file_that_is_a_mount_point_is_refused_before_anything_is_signed`).
-//! - No part of a file stays behind when the process is ended while it writes, if the system has files without names
+//! - A file that may not be written is not replaced either, though its directory would allow it ([`Destination::find`];
+//!   test `a_write_protected_file_is_not_replaced_and_nothing_is_signed`).
+//! - One that can't be replaced, since something is mounted there, is refused before anything is done (`is_mounted`;
+//!   test `a_file_that_is_a_mount_point_is_refused_before_anything_is_signed`).
+//! - No part of a file stays behind when the process is killed while it writes, if the system supports unnamed files
 //!   (`whole`; test `an_ended_command_leaves_no_part_of_secrets`).
 
 use std::fs::{self, File, OpenOptions};
@@ -167,7 +167,8 @@ fn whole(folder: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::R
     Ok(named?.into_temp_path())
 }
 
-/// A file in `folder` without a name, if it can be given one later: not every file system has such, and not every chroot `/proc`.
+/// A file in `folder` without a name, if it can be given one later: not every file system has such, and not every
+/// chroot `/proc`.
 #[cfg(target_os = "linux")]
 fn unnamed(folder: &Path) -> Option<File> {
     use rustix::fs::{Mode, OFlags, open};
@@ -198,17 +199,19 @@ fn is_mounted(_: &Path) -> bool {
     false
 }
 
-/// The folder that a file is in.
+/// The directory that a file is in.
 fn folder(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Whether `link` is one of those by which the system names what a process has open. It may lead to a file without a name.
+/// Whether `link` is one of those by which the system names what a process has open. It may lead to a file without a
+/// name.
 fn is_open(link: &Path) -> bool {
     folder(link).canonicalize().is_ok_and(|folder| folder.starts_with("/proc") && folder.ends_with("fd"))
 }
 
-/// Opens what a process has open, to write at its end. Standard output is shared, so that who writes there next goes on below.
+/// Opens what a process has open, to write at its end. Standard output is shared, so that who writes there next
+/// continues below.
 fn reopen(link: &Path) -> io::Result<File> {
     let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     let (ours, found) = (stdout.metadata()?, fs::metadata(link)?);

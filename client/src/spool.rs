@@ -1,4 +1,4 @@
-//! A place on disk for bytes that must be read twice, or withheld until they have been checked.
+//! A temporary file for bytes that must be read twice, or withheld until they have been checked.
 //!
 //! # Guarantees
 //!

@@ -1,4 +1,5 @@
-//! The trust file, `cluster.trust`: what a client or a judge must have of a cluster, from a source it trusts.
+//! The trust file, `cluster.trust`: a cluster's public key and members, which a client or a judge must get from a
+//! trusted source.
 //!
 //! One block of [`armor`] around the bytes of a [`Trust`].
 
@@ -13,7 +14,7 @@ pub use fairpost_proto::trust::Trust;
 
 use crate::{pem, saved};
 
-/// Why there is no trust.
+/// Why a trust file can't be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file can't be read or written.
@@ -33,7 +34,7 @@ pub enum Error {
         /// How many.
         found: usize,
     },
-    /// What it holds can't be believed.
+    /// What it holds can't be trusted.
     #[error("the trust file: {0}")]
     Trust(#[from] proto::Error),
 }
@@ -69,14 +70,14 @@ pub fn kept(folder: &Path, trust: &Trust) -> PathBuf {
     folder.join(format!("{}.trust", trust.cluster()))
 }
 
-/// This trust, or what [`keep`] has left in the folder of the same cluster, if that leads further.
+/// This trust, or the one of the same cluster that [`keep`] has cached in the directory, if that has later views.
 pub fn newest(folder: &Path, trust: Trust) -> Trust {
     let newer =
         |kept: &Trust| kept.cluster() == trust.cluster() && kept.view().epoch() > trust.view().epoch();
     load(&kept(folder, &trust)).ok().filter(newer).unwrap_or(trust)
 }
 
-/// Keeps a trust in the folder, for [`newest`]: so a trust file from years ago still leads to today's servers.
+/// Caches a trust in the directory, for [`newest`], so that a trust file from years ago still leads to today's servers.
 pub fn keep(folder: &Path, trust: &Trust) -> Result<(), Error> {
     let path = kept(folder, trust);
     let new = path.with_extension(std::process::id().to_string());

@@ -1,4 +1,4 @@
-//! Keys and certificates as X.509's tools have them: PKCS #8 (RFC 8410), chains in PEM, and a signer for rcgen.
+//! Keys and certificates in the formats of X.509 tools: PKCS #8 (RFC 8410), chains in PEM, and a signer for rcgen.
 
 use ed25519_dalek::pkcs8::{self, DecodePrivateKey as _, EncodePrivateKey as _, KeypairBytes};
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};

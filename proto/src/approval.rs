@@ -1,4 +1,4 @@
-//! Approvals: the operators' word that a proposal is to become a cluster.
+//! Approvals: the operators' signatures saying that a proposal is to become a cluster.
 //!
 //! # Specification
 //!
@@ -8,7 +8,7 @@
 //!
 //! # Guarantees
 //!
-//! - What [`ApprovedProposal::agreed`] gives was signed by so many distinct operators of its own (vectors
+//! - What [`ApprovedProposal::agreed`] gives was signed by enough distinct operators that the proposal names (vectors
 //!   `approved_proposal.json`).
 //! - An approval says nothing of any other proposal: it names the digest (test
 //!   `an_approval_of_another_proposal_counts_for_nothing`).
@@ -32,7 +32,7 @@ pub enum Error {
     /// The proposal is none.
     #[error(transparent)]
     Proposal(#[from] proposal::Error),
-    /// An approval is not well-formed, or its signature does not hold.
+    /// An approval is not well-formed, or its signature does not verify.
     #[error("approval: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another proposal.
@@ -106,7 +106,7 @@ impl ApprovedProposal {
         Self { proposal, approvals: Vec::new() }
     }
 
-    /// Parses the one encoding, and checks each approval.
+    /// Parses the canonical encoding, and checks each approval.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;

@@ -1,8 +1,8 @@
 //! Text armour for files that people mail and paste: PEM (RFC 7468) with labels of our own.
 //!
-//! What people save is rarely what was written: Windows adds a byte order mark or makes UTF-16 of it, mail programs quote and
-//! indent, and word processors make one long dash of several. None of that can change what is in a block, so all of it is passed
-//! over. The bytes inside are checked by whoever parses them.
+//! What people save is rarely what was written: Windows adds a byte order mark or converts to UTF-16, mail programs
+//! quote and indent, and word processors make one long dash of several. None of that can change what is in a block, so
+//! all of it is tolerated. The bytes inside are checked by whoever parses them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -142,8 +142,8 @@ fn read_body(label: &'static str, body: &str) -> Result<Vec<u8>, Error> {
     STANDARD.decode(compact).map_err(|error| Error::Base64 { label, problem: error.to_string() })
 }
 
-/// What is in the body of a block besides white space, visible or not, and the signs by which mail programs quote: base64, if
-/// nothing is wrong with it.
+/// What is in the body of a block besides white space, visible or not, and the signs by which mail programs quote:
+/// base64, if nothing is wrong with it.
 pub fn digits(body: &str) -> impl Iterator<Item = char> {
     body.split(['\n', '\r']).flat_map(|line| unquoted(line).chars()).filter(|char| !is_space(*char))
 }
@@ -208,8 +208,8 @@ fn without_word<'t>(text: &'t str, word: &str) -> Option<&'t str> {
     start.eq_ignore_ascii_case(word).then_some(rest)
 }
 
-/// The text in these bytes as any editor shows it, whatever it was saved in: UTF-8 or UTF-16, with or without a byte order mark,
-/// or Latin-1. Each line ends with LF.
+/// The text in these bytes as any editor shows it, whatever it was saved in: UTF-8 or UTF-16, with or without a byte
+/// order mark, or Latin-1. Each line ends with LF.
 pub fn text(bytes: &[u8]) -> String {
     let mut text = String::new();
     append(bytes, &mut text);
@@ -223,8 +223,8 @@ pub fn secret_text(bytes: &[u8]) -> Zeroizing<String> {
     text
 }
 
-/// A secret text with its blocks' first and last lines as [`encode`] writes them, whatever became of their dashes, blanks and capitals:
-/// for readers that know no others. No copy of it is left in memory.
+/// A secret text with its blocks' first and last lines as [`encode`] writes them, whatever became of their dashes,
+/// blanks and capitals: for readers that know no others. No copy of it is left in memory.
 pub fn with_plain_markers(text: &str) -> Zeroizing<String> {
     // Room for all of it: growing would leave copies behind. No marker gets three times as long.
     let mut plain = Zeroizing::new(String::with_capacity(3 * text.len()));

@@ -21,7 +21,7 @@ pub const OID: &[u64] =
 /// Why a TLS key does not speak for an identity.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not a well-formed binding, or its signature does not hold.
+    /// It is not a well-formed binding, or its signature does not verify.
     #[error("TLS binding: {0}")]
     Cose(#[from] cose::Error),
     /// It binds another TLS key.

@@ -1,9 +1,9 @@
-//! Cards: what a sender must know of a recipient, signed by the recipient's identity key.
+//! Cards: a recipient's address and public sealing key, signed by the recipient's identity key.
 //!
 //! # Guarantees
 //!
-//! A card that passed [`check`] is by the key that an anchor's certificate gives its address, and its sealing key is
-//! canonical and not of low order (vectors `card.json`).
+//! A card that passed [`check`] is signed by a key that a trust anchor certifies for its address, and its sealing key
+//! is canonical and not of low order (vectors `card.json`).
 
 use crate::cbor::{Map, Reader, Writer};
 use crate::chain::{self, Anchor, Chain};
@@ -12,10 +12,10 @@ use crate::ids::Timestamp;
 use crate::sealed::SealingPublicKey;
 use crate::terms::{self, Address};
 
-/// Why a card is not believed.
+/// Why a card is not trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not a well-formed card, or its signature does not hold.
+    /// It is not a well-formed card, or its signature does not verify.
     #[error("card: {0}")]
     Cose(#[from] cose::Error),
     /// Its certificate does not convince.
@@ -62,8 +62,8 @@ impl Payload for Card {
     }
 }
 
-/// Parses a card and checks that it is its owner's: an anchor vouches for the certificate at `at`, and the
-/// certificate's key signed it.
+/// Parses a card and checks that it is its owner's: an anchor certifies the certificate at `at`, and the certificate's
+/// key signed it.
 pub fn check(bytes: &[u8], anchors: &[Anchor], at: Timestamp) -> Result<Signed<Card>, Error> {
     let card = Signed::<Card>::parse(bytes)?;
     let address = &card.payload().address;

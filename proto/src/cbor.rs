@@ -2,16 +2,16 @@
 //!
 //! # Specification
 //!
-//! RFC 8949 §4.2.1, and of that only what `fairpost.cddl` uses: integers, byte and text strings, arrays, maps
-//! with integer keys, tags, null. Heads are shortest, lengths definite, map keys in the order that the format
-//! gives them (which is ascending), no key twice, nothing behind the last item.
+//! RFC 8949 §4.2.1, and of that only what `fairpost.cddl` uses: integers, byte and text strings, arrays, maps with
+//! integer keys, tags, null. Heads are shortest, lengths definite, map keys in the order that the format gives them
+//! (which is ascending), no key twice, nothing after the last item.
 //!
 //! # Guarantees
 //!
 //! Two different byte strings never read as the same value, so a digest of the bytes is a digest of the value
-//! ([`Reader`] refuses long heads in all it reads, [`Map::key`] wrong and double keys, [`Reader::finish`] what trails; the
-//! tests below and the vectors `cbor.json` try each). Reading allocates nothing that the input does not contain, and
-//! never recurses.
+//! ([`Reader`] refuses long heads in all it reads, [`Map::key`] wrong and duplicate keys, [`Reader::finish`] trailing
+//! bytes; the tests below and the vectors `cbor.json` try each). Reading allocates nothing that the input does not
+//! contain, and never recurses.
 
 /// What is wrong with a piece of CBOR, with the offset at which it was found.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

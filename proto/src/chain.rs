@@ -1,53 +1,55 @@
-//! Certificates of senders and recipients: whose key it is, and who says so.
+//! X.509 validation of senders' and recipients' certificate chains.
 //!
 //! # Specification
 //!
-//! X.509 version 3 (RFC 5280) with Ed25519 keys (RFC 8410). A [`Chain`] is one to four certificates of at most 4096 bytes
-//! each: first the signer's, then each one's issuer (RFC 9360, `x5chain`); the trust anchor may be left out. [`Chain::parse`]
-//! refuses what is not DER, trailing bytes, an extension that stands twice or that is critical and unknown, an issuer
-//! that is not the next certificate's subject, and a key of the signer that is not Ed25519, not canonical or of small
-//! order.
+//! X.509 version 3 (RFC 5280) with Ed25519 keys (RFC 8410). A [`Chain`] is one to four certificates of at most 4096
+//! bytes each: first the signer's, then each one's issuer (RFC 9360, `x5chain`); the trust anchor may be left out.
+//! [`Chain::parse`] refuses what is not DER, trailing bytes, an extension that appears twice or that is critical and
+//! unknown, an issuer that is not the next certificate's subject, and a key of the signer that is not Ed25519, not
+//! canonical or of small order.
 //!
-//! What does not count may be malformed, and a FALSE that DER omits may be written out: authorities do so. docs/protocol.md lists
-//! what other judges have to take.
+//! Fields that are not evaluated may be malformed, and a FALSE that DER omits may be written out: CAs do so.
+//! docs/protocol.md lists what other judges have to accept.
 //!
-//! [`Chain::verify`] believes that the key is an address's, at a time, if
+//! [`Chain::verify`] accepts that the key belongs to an address, at a given time, if
 //!
-//! - the signer's certificate has an rfc822Name in its SubjectAltName that equals the address, but for the case of ASCII
-//!   letters. It may have others: one certificate can serve all addresses of a person. The subject's name is not read;
+//! - the signer's certificate has an rfc822Name in its SubjectAltName that equals the address, but for the case of
+//!   ASCII letters. It may have others: one certificate can serve all addresses of a person. The subject's name is not
+//!   read;
 //! - all certificates are valid at that time, which counts in whole seconds, the last one included;
 //! - the signer's certificate is no CA's, and is for digitalSignature or nonRepudiation if it has KeyUsage;
 //! - all other certificates are CAs', with keyCertSign if they have KeyUsage;
-//! - each certificate that has ExtendedKeyUsage allows emailProtection, or all. It may be missing, since CAs of a company's
-//!   own often leave it out;
-//! - signatures (Ed25519, ECDSA with P-256 or P-384, or RSA), path lengths and name constraints lead to one of the anchors,
-//!   as RFC 5280 §6 has it. Constraints are evaluated on mail addresses, DNS names, IP addresses and directory names;
-//! - every certificate stands on that path, in its place: each one's key signed the one before it, and the anchor signed
+//! - each certificate that has ExtendedKeyUsage allows emailProtection, or all. It may be missing, since CAs of a
+//!   company's own often leave it out;
+//! - signatures (Ed25519, ECDSA with P-256 or P-384, or RSA), path lengths and name constraints lead to one of the
+//!   anchors, as RFC 5280 §6 has it. Constraints are evaluated on mail addresses, DNS names, IP addresses and directory
+//!   names;
+//! - every certificate is on that path, in its place: each one's key signed the one before it, and the anchor signed
 //!   the last, or is the last. Else a signer could add certificates of its own making, over which judges differ;
 //! - and that anchor is valid at that time itself.
 //!
-//! Those are the rules of the newest [`Level`]. The first one's are narrower, and stand in the module `level1`.
+//! Those are the rules of the newest [`Level`]. The first one's are narrower, and are in the module `level1`.
 //!
-//! Revocation is not looked at here: that is for the servers' log ([`crate::revocation`]).
+//! Revocation is not checked here: that is for the servers' log ([`crate::revocation`]).
 //!
 //! # Relies on
 //!
-//! rustls-webpki for signatures, and at the first level for the path. It knows no constraints on mail addresses, and x509-cert no
-//! long object identifiers: so a certificate's fields are read here, as far as they count.
+//! rustls-webpki for signatures, and at the first level for the path. It knows no constraints on mail addresses, and
+//! x509-cert no long object identifiers: so a certificate's fields are read here, as far as they are needed.
 //!
 //! # Guarantees
 //!
-//! - Whatever bytes come, the answer is a chain or an [`Error`] (tests `mutated_certificates_never_panic`,
+//! - For any input, the answer is a chain or an [`Error`] (tests `mutated_certificates_never_panic`,
 //!   `random_bytes_never_panic`).
-//! - No bit of a certificate that convinced can be changed ([`Chain::verify`]; test `no_changed_bit_convinces`).
-//! - What convinces at the first level convinces at the newest ([`Chain::verify_at`]; tests `later_levels_take_all_of_the_first`,
-//!   `no_signed_certificate_loses_by_a_later_level`).
-//! - A key in a [`Chain`] is Ed25519 in its one encoding, so that [`key_id`] names it ([`Key::from_bytes`]; vectors
-//!   `chain/chains.json`).
-//! - Attributes of names that stand in another order than DER's cost no more than others (test
+//! - No bit of a certificate that verified can be changed ([`Chain::verify`]; test `no_changed_bit_convinces`).
+//! - What verifies at the first level verifies at the newest ([`Chain::verify_at`]; tests
+//!   `later_levels_take_all_of_the_first`, `no_signed_certificate_loses_by_a_later_level`).
+//! - A key in a [`Chain`] is Ed25519 in its canonical encoding, so that [`key_id`] names it ([`Key::from_bytes`];
+//!   vectors `chain/chains.json`).
+//! - Attributes of names that are in another order than DER's cost no more than others (test
 //!   `attributes_in_reverse_are_read_as_fast_as_in_order`).
-//! - A forger's authorities that have the anchor's name cost hardly more than the forged certificate alone
-//!   ([`Chain::verify`]; test `an_anchors_namesakes_cost_little`).
+//! - A forger's CAs that have the anchor's name cost hardly more than the forged certificate alone ([`Chain::verify`];
+//!   test `an_anchors_namesakes_cost_little`).
 //! - Every rule above has a certificate that breaks it, and no other (vectors `chain/`).
 
 mod anchor;
@@ -80,7 +82,7 @@ use crate::verify_cache::{self, Path, VerifyCache};
 use certificate::{Certificate, Role};
 use fields::Fields;
 
-/// The certificates of a signer, well-formed. Whether to believe them is for [`Chain::verify`] to say.
+/// The certificates of a signer, well-formed. Whether to trust them is for [`Chain::verify`] to say.
 #[derive(Clone)]
 pub struct Chain(Arc<Parsed>);
 
@@ -98,8 +100,8 @@ const REMEMBERED: usize = 1024;
 /// A longer chain is not remembered, in bytes.
 const REMEMBERED_BYTES: usize = 4096;
 
-/// Chains that were parsed lately, by their certificates: a person's certificate comes with everything that the person signs,
-/// and what it parses to follows from its bytes alone.
+/// Chains that were parsed lately, by their certificates: a person's certificate comes with everything that the person
+/// signs, and what it parses to follows from its bytes alone.
 static PARSED: LazyLock<Mutex<LruCache<Vec<Vec<u8>>, Chain>>> =
     LazyLock::new(|| Mutex::new(LruCache::new(REMEMBERED)));
 

@@ -1,31 +1,34 @@
-//! Changes: the operators' word that a cluster goes on with other members or rules, or that its members get new shares.
+//! Changes: the operators' signed request to reconfigure a cluster with other members or rules, or to refresh its
+//! members' key shares.
 //!
 //! # Specification
 //!
-//! A **change** names the [view] that it ends, and holds what the next one is to be, as a
-//! [proposal]: all but the commitment to the key. As many operators as the old view asks for sign the change's
-//! digest; where there are none, a quorum of its members does. The new members then get shares of the old key:
-//! [`crate::ceremony::Resharing`]. With their commitment the proposal becomes the next view.
+//! A **change** names the [view] that it replaces, and describes the next one, as a [proposal]: all but the commitment
+//! to the key. As many operators as the old view asks for sign the change's digest; where there are none, a quorum of
+//! its members does. The new members then get shares of the old key: [`crate::ceremony::Resharing`]. With their
+//! commitment the proposal becomes the next view.
 //!
 //! At least `q` old members stay, by their identity keys:
 //!
-//! - new shares are made from `q` old ones, which only those deal that are among the new members;
+//! - new shares are made from `q` old ones, which only old members that stay can deal;
 //! - whatever a quorum had on disk, an honest one of those who stay has: of `q` that hold it and `q` that stay at least
 //!   `2q − n ≥ f + 1` are the same.
 //!
-//! So of four servers one can go at a time. Who wants to replace more makes several changes.
+//! So of four servers one can go at a time. Replacing more takes several changes.
 //!
-//! Where too few servers are left that may sign, the change names the time of the **loss**: until when a server of the old view can have run. The new
-//! members then give the next view its token themselves, with their new shares. What was created up to two skews after the loss is decided by nobody any
-//! more ([`Change::frozen_until`]): the lost servers may have decided it, and nobody remembers.
+//! Where too few servers are left that may sign, the change names the time of the **loss**: until when a server of the
+//! old view can have run. The new members then give the next view its token themselves, with their new shares. What was
+//! created up to two skews after the loss is decided by nobody any more ([`Change::frozen_until`]): the lost servers
+//! may have decided it, and nobody remembers.
 //!
 //! # Guarantees
 //!
-//! - What [`ApprovedChange::agreed`] gives was signed by so many distinct operators of the view that it ends (vectors
+//! - What [`ApprovedChange::agreed`] gives was signed by enough distinct operators of the view that it ends (vectors
 //!   `change.json`; test `as_many_operators_agree_as_the_view_asks`).
-//! - A change is of one view of one cluster, and ends with it: it can't be repeated later (test
+//! - A change is of one view of one cluster, and ends with it: it can't be replayed later (test
 //!   `a_change_is_good_for_one_view_only`).
-//! - Nothing that lost servers can have decided is decided again ([`Change::frozen_until`]; test `what_was_lost_stays_undecided`).
+//! - Nothing that lost servers can have decided is decided again ([`Change::frozen_until`]; test
+//!   `what_was_lost_stays_undecided`).
 //! - Cluster and key stay the same: [`Change::view`] makes no view with another key (test
 //!   `the_next_view_has_the_same_cluster_and_key`).
 
@@ -150,7 +153,7 @@ pub enum Error {
     /// What the change makes is no view.
     #[error("change: {0}")]
     Next(#[from] view::Error),
-    /// An approval is not well-formed, or its signature does not hold.
+    /// An approval is not well-formed, or its signature does not verify.
     #[error("approval of a change: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another change.
@@ -201,7 +204,8 @@ pub struct Change {
 }
 
 impl Change {
-    /// The change of this cluster's newest view to what `next` says. It is valid until `until`, which counts in whole seconds.
+    /// The change of this cluster's newest view to what `next` says. It is valid until `until`, which counts in whole
+    /// seconds.
     ///
     /// # Errors
     ///
@@ -234,7 +238,7 @@ impl Change {
         Ok(change)
     }
 
-    /// Parses the one encoding of a change.
+    /// Parses the canonical encoding of a change.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = start(bytes)?;
         let mut map = reader.map()?;
@@ -302,8 +306,8 @@ impl Change {
         self.loss
     }
 
-    /// After a loss: what was created up to then, nobody decides any more. The lost servers may have: no entry was more than the skew ahead of their
-    /// clocks, and no mail more than that ahead of its entry. The next epoch begins there.
+    /// After a loss: what was created up to then, nobody decides any more. The lost servers may have: no entry was more
+    /// than the skew ahead of their clocks, and no mail more than that ahead of its entry. The next epoch begins there.
     ///
     /// # Errors
     ///
@@ -448,7 +452,7 @@ impl ApprovedChange {
         Self { change, approvals: BTreeMap::new() }
     }
 
-    /// Parses the one encoding. No signature is checked yet.
+    /// Parses the canonical encoding. No signature is checked yet.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = start(bytes)?;
         let mut map = reader.map()?;
@@ -524,12 +528,12 @@ impl ApprovedChange {
         self.approvals.keys().copied()
     }
 
-    /// The change, if it may follow the view that it ends, and enough of those who are asked there agree. Whether it still may
-    /// is for [`Change::check_now`] to say.
+    /// The change, if it may follow the view that it ends, and enough of those who are asked there agree. Whether it
+    /// still may is for [`Change::check_now`] to say.
     ///
     /// # Errors
     ///
-    /// Those of [`Change::check`]; and if a signature does not hold, is of somebody else, or too few are there.
+    /// Those of [`Change::check`]; and if a signature does not verify, is of somebody else, or too few are there.
     pub fn agreed(&self, trust: &Trust) -> Result<&Change, Error> {
         let (signers, expected) = upgrade::signers(self.change.check(trust)?);
         for (found, approval) in &self.approvals {

@@ -2,23 +2,22 @@
 //!
 //! # Specification
 //!
-//! RFC 9052 §4.2, tagged, payload attached, no external data, Ed25519 (RFC 9864, algorithm −19). The protected
-//! header says what the object is (`typ`, RFC 9596) and who signs it: a certificate chain (`x5chain`, RFC 9360) for
-//! persons, an identity key's digest (`kid`) for servers. Key 0 of the payload says again what it is. The
-//! unprotected map is empty; only a vote inside a certificate carries its ballot proof there.
+//! RFC 9052 §4.2, tagged, payload attached, no external data, Ed25519 (RFC 9864, algorithm −19). The protected header
+//! says what the object is (`typ`, RFC 9596) and who signs it: a certificate chain (`x5chain`, RFC 9360) for persons,
+//! an identity key's digest (`kid`) for servers. Key 0 of the payload says again what it is. The unprotected map is
+//! empty; only a vote inside a certificate carries its ballot proof there.
 //!
 //! # Guarantees
 //!
 //! - One kind never passes for another: [`Signed::parse`] checks `typ` and tag (vectors `evidence.json`; test
 //!   `no_kind_passes_for_another`).
-//! - One encoding only, and the bytes that were signed are kept as they came: [`Signed::bytes`] (vectors
+//! - There is one canonical encoding, and the bytes that were signed are kept as they came: [`Signed::bytes`] (vectors
 //!   `evidence.json`, `request.json`, `entry.json`; tests `what_people_and_servers_sign`,
 //!   `no_flipped_bit_of_an_entry_is_its_leaders`).
-//! - Parsing is not believing: [`Signed::verify`] checks the signature, strictly (RFC 8032 §5.1.7, small-order keys
-//!   and non-canonical points refused), under a key that the caller chose (vectors whose name has `signature` or
-//!   `signed`; tests `a_forged_signature_is_found`,
-//!   `a_key_under_which_everything_seems_signed_verifies_nothing`).
-//! - Whatever bytes come, the answer is an object or an [`Error`] (test `what_people_and_servers_sign`).
+//! - Parsing does not verify: [`Signed::verify`] checks the signature, strictly (RFC 8032 §5.1.7, small-order keys and
+//!   non-canonical points refused), under a key that the caller chose (vectors whose name has `signature` or `signed`;
+//!   tests `a_forged_signature_is_found`, `a_key_under_which_everything_seems_signed_verifies_nothing`).
+//! - For any input, the answer is an object or an [`Error`] (test `what_people_and_servers_sign`).
 
 use std::sync::OnceLock;
 
@@ -181,7 +180,7 @@ pub struct Signed<P: Payload> {
 }
 
 impl<P: Payload> Signed<P> {
-    /// Parses `bytes`, which must be the one encoding of such an object, with an empty unprotected header.
+    /// Parses `bytes`, which must be the canonical encoding of such an object, with an empty unprotected header.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         match parse(bytes)? {
             (signed, None) => Ok(signed),
@@ -260,8 +259,8 @@ impl<P: Payload<Signer = Chain>> Signed<P> {
         Ok(Self::sign(payload, chain, key))
     }
 
-    /// Checks the signature under the key of the chain's first certificate. Whether to believe that certificate
-    /// is another question: [`Chain::verify`].
+    /// Checks the signature under the key of the chain's first certificate. Whether to trust that certificate is
+    /// another question: [`Chain::verify`].
     pub fn verify_by_chain(&self) -> Result<(), Error> {
         self.verify(self.signer.leaf_key().as_dalek())
     }

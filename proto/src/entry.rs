@@ -3,7 +3,8 @@
 //! # Specification
 //!
 //! The leader gives each entry a sequence one above the last, the digest of the head before it, a time that never goes
-//! back, and the digest of its batch, and signs that. Two heads of one leader for one term and sequence convict it.
+//! back, and the digest of its batch, and signs that. Two heads of one leader for one term and sequence prove
+//! equivocation.
 //!
 //! # Guarantees
 //!
@@ -255,7 +256,7 @@ impl Command {
         writer.finish()
     }
 
-    /// Parses the one encoding of a command.
+    /// Parses the canonical encoding of a command.
     pub fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {
         let mut reader = Reader::new(bytes);
         let command = Self::read(&mut reader)?;
@@ -300,8 +301,8 @@ pub fn head(bytes: &[u8]) -> Option<Signed<Head>> {
     Signed::parse(reader.bytes().ok()?).ok()
 }
 
-/// Whether there is an opening of a round among an entry's commands, up to where they are well-formed. Nothing is copied
-/// or checked for that.
+/// Whether there is an opening of a round among an entry's commands, up to where they are well-formed. Nothing is
+/// copied or checked for that.
 pub fn opens_rounds(bytes: &[u8]) -> bool {
     fn look(bytes: &[u8]) -> Result<bool, cbor::Error> {
         let mut reader = Reader::new(bytes);
@@ -327,7 +328,7 @@ pub fn opens_rounds(bytes: &[u8]) -> bool {
 }
 
 impl Entry {
-    /// Parses the one encoding of an entry.
+    /// Parses the canonical encoding of an entry.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.len() > MAX_BYTES {
             return Err(Error::TooLarge { found: bytes.len() });

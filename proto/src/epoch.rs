@@ -1,19 +1,22 @@
-//! Epochs: from when on the members after a change decide.
+//! Epochs: the time from which the members after a reconfiguration decide.
 //!
 //! # Specification
 //!
-//! Each epoch of a cluster has members of its own, with shares of the one key that make no token together with those of another epoch. An exchange
-//! belongs to the epoch in which its terms were `created`. The members of a later one vote on it only once a quorum before them says that it never
-//! has and never will. So no exchange is decided twice, whatever becomes of the servers between two epochs.
+//! Each epoch of a cluster has members of its own, with shares of the one key that make no token together with those of
+//! another epoch. An exchange belongs to the epoch in which its terms were `created`. The members of a later one vote
+//! on it only once a quorum before them says that it never has and never will. So no exchange is decided twice,
+//! whatever becomes of the servers between two epochs.
 //!
-//! A member of the epoch that ends signs an [`EpochStart`], once: by it the member decides no exchange any more that was created after this time. The
-//! time is later than all that the member can have voted for by then. What a quorum says so alike is when the next epoch begins ([`agreed`]).
+//! A member of the epoch that ends signs an [`EpochStart`], once: by it the member decides no exchange any more that
+//! was created after this time. The time is later than all that the member can have voted for by then. The time that a
+//! quorum signs is when the next epoch begins ([`agreed`]).
 //!
 //! Where too few of its members are left, the approved [change] says so instead: [`begins`] takes either.
 //!
 //! # Guarantees
 //!
-//! [`agreed`] gives `Ok` only for the word of `q` members of the epoch before on one time and one view (vectors `epoch.json`).
+//! [`agreed`] gives `Ok` only for the signatures of `q` members of the epoch before on one time and one view (vectors
+//! `epoch.json`).
 
 use std::collections::BTreeMap;
 
@@ -33,7 +36,7 @@ pub enum Error {
     /// It is not the deterministic CBOR that the format gives.
     #[error("start of an epoch: {0}")]
     Cbor(#[from] cbor::Error),
-    /// It is not well-formed, or its signature does not hold.
+    /// It is not well-formed, or its signature does not verify.
     #[error("start of an epoch: {0}")]
     Cose(#[from] cose::Error),
     /// It is of another epoch, view or time.
@@ -64,7 +67,8 @@ pub enum Error {
     /// What the operators have approved does not say it.
     #[error(transparent)]
     Change(#[from] Box<change::Error>),
-    /// The operators have approved another change, or one after which the members before it say when the next epoch begins.
+    /// The operators have approved another change, or one after which the members before it say when the next epoch
+    /// begins.
     #[error("the approved change does not say when this epoch begins")]
     NoLoss,
 }
@@ -155,7 +159,8 @@ pub fn last_deadline(view: &View, created: Timestamp) -> Timestamp {
     created.plus(rules.longest_lifetime).plus(rules.grace)
 }
 
-/// When the epoch of this trust's newest view begins: by the words of members ([`write_starts`]), or after a loss by the approved change.
+/// When the epoch of this trust's newest view begins: by the words of members ([`write_starts`]), or after a loss by
+/// the approved change.
 ///
 /// # Errors
 ///

@@ -1,18 +1,21 @@
-//! Eras: how members begin their log anew where they can't go on with it.
+//! Eras: how members reset their Raft log when they can't continue with it.
 //!
 //! # Specification
 //!
-//! An **era** is one life of the log in which Raft orders requests. A leader that lies can leave honest members with logs in which they can't go on
-//! together. Then each of them signs a [`Call`] for the next era, with [landmarks](LedgerPosition) of its ledger. One member, another in each era, signs a
-//! [`Start`] with the calls of a quorum, and names one that has come furthest. All go back to where their ledgers part from that one, and go on from
-//! there together.
+//! An **era** is one life of the log in which Raft orders requests. A Byzantine leader can leave honest members with
+//! logs in which they can't continue together. Then each of them signs a [`Call`] for the next era, with
+//! [positions](LedgerPoint) in its ledger. One member, another in each era, signs a [`Start`] with the calls of a
+//! quorum, and names one that has come furthest. All truncate their ledgers to where they diverge from that one, and
+//! continue from there together.
 //!
-//! Where they begin decides no exchange: what a verdict rests on are certificates, which members keep whatever becomes of the log.
+//! Where they begin decides no exchange: what a verdict rests on are quorum certificates, which members keep whatever
+//! happens to the log.
 //!
 //! # Guarantees
 //!
-//! [`check`] gives `Ok` only for what the member whose turn it is has signed, with valid calls of `q` members for this era; and for none of these
-//! members the start lies behind what another has vouched for and shown (vectors `era.json`).
+//! [`check`] gives `Ok` only for what the member whose turn it is has signed, with valid calls of `q` members for this
+//! era; and for none of these members the start lies behind what another has checkpointed and shown (vectors
+//! `era.json`).
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cose::{self, Payload, Signed};
@@ -30,7 +33,7 @@ pub const LANDMARKS: usize = 65;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is not well-formed, or its signature does not hold.
+    /// It is not well-formed, or its signature does not verify.
     #[error("era: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster, view or era.
@@ -121,22 +124,23 @@ impl EraId {
 
 /// An entry of a member's ledger, and all that led there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LedgerPosition {
+pub struct LedgerPoint {
     /// The entry's sequence.
     pub sequence: u64,
     /// One digest for all entries up to it.
     pub history: Digest,
 }
 
-/// What a member signs that can't go on.
+/// What a member signs that can't continue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// The era that is to begin.
     pub era: EraId,
     /// The member's clock.
     pub clock: Timestamp,
-    /// The last entry of whose log a quorum has signed the root, and some before it, the last one first. None: there is no such entry yet.
-    pub landmarks: Vec<LedgerPosition>,
+    /// The last entry of whose log a quorum has signed the root, and some before it, the last one first. None: there is
+    /// no such entry yet.
+    pub landmarks: Vec<LedgerPoint>,
 }
 
 impl Call {
@@ -173,7 +177,7 @@ impl Payload for Call {
         })?;
         map.key(reader, 5)?;
         let count = reader.array("the landmarks", LANDMARKS as u64)?;
-        let mut landmarks: Vec<LedgerPosition> = Vec::new();
+        let mut landmarks: Vec<LedgerPoint> = Vec::new();
         for _ in 0..count {
             reader.array_of("a landmark", 2, "2")?;
             let sequence = reader.uint()?;
@@ -181,7 +185,7 @@ impl Payload for Call {
                 let (what, expected) = ("a landmark", "one before the last, and not 0");
                 return Err(cbor::Error::Value { what, expected, found: sequence.to_string() }.into());
             }
-            landmarks.push(LedgerPosition { sequence, history: Digest::new(reader.bytes32("a history")?) });
+            landmarks.push(LedgerPoint { sequence, history: Digest::new(reader.bytes32("a history")?) });
         }
         Ok(Self { era, clock, landmarks })
     }
@@ -190,7 +194,7 @@ impl Payload for Call {
         self.era.write(writer);
         writer.uint(4).uint(self.clock.millis());
         writer.uint(5).array(self.landmarks.len());
-        for LedgerPosition { sequence, history } in &self.landmarks {
+        for LedgerPoint { sequence, history } in &self.landmarks {
             writer.array(2).uint(*sequence).bytes(history.as_bytes());
         }
     }
@@ -228,7 +232,7 @@ pub struct EraOrigin {
     /// The era.
     pub era: u32,
     /// The entry at which it begins, and some before it, the last one first. None: it begins before the first entry.
-    pub landmarks: Vec<LedgerPosition>,
+    pub landmarks: Vec<LedgerPoint>,
     /// The earliest clock in the calls.
     pub called: Timestamp,
 }

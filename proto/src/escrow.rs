@@ -1,10 +1,11 @@
-//! A member's secret that `k` of the operators open together, and fewer can't.
+//! Escrow of a member's secret, which `k` of the operators can decrypt together, and fewer can't.
 //!
 //! # Specification
 //!
-//! A fresh key is [dealt](threshold::deal) to the view's operators, as many of whom make it as have to agree on a change. Each one's [`KeyPart`] is sealed to
-//! that operator's identity key, taken as an X25519 key (RFC 7748 §4.1). The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in
-//! CMP2, with the `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
+//! A fresh key is [dealt](threshold::deal) to the view's operators, with the same threshold as is needed to agree on a
+//! change. Each one's [`KeyPart`] is sealed to that operator's identity key, taken as an X25519 key (RFC 7748 §4.1).
+//! The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in CMP2, with the `info`
+//! `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
 //!
 //! # Guarantees
 //!
@@ -169,7 +170,7 @@ impl Escrow {
         writer.uint(4).bytes(&self.secret).finish()
     }
 
-    /// Parses the one encoding.
+    /// Parses the canonical encoding.
     ///
     /// # Errors
     ///
@@ -203,7 +204,7 @@ impl KeyPart {
         Zeroizing::new(writer.uint(2).bytes(&*self.share.to_bytes()).finish())
     }
 
-    /// Parses the one encoding.
+    /// Parses the canonical encoding.
     ///
     /// # Errors
     ///

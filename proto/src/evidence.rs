@@ -1,7 +1,7 @@
-//! What sender and recipient sign, and when it counts.
+//! What sender and recipient sign, and when it is valid.
 //!
-//! A sender's certificate that has ended after the deadline still counts: otherwise an exchange could not expire any more when
-//! somebody asks for that months later.
+//! A sender's certificate that has expired after the deadline still counts: otherwise an exchange could not expire any
+//! more when somebody asks for that months later.
 //!
 //! # Specification
 //!
@@ -9,9 +9,9 @@
 //! - **NRR** (of receipt), **refusal**, by the recipient, and **withdrawal**, by the sender: each names the exchange
 //!   and the NRO's digest.
 //!
-//! [`check`] is the whole rule about persons' signatures. The server that takes a request in, every server that
-//! decides it, and a judge years later call it with the same bytes, the same view and the same recorded time, and so
-//! come to the same answer.
+//! [`check`] is the whole rule about persons' signatures. The server that admits a request, every server that decides
+//! it, and a judge years later call it with the same bytes, the same view and the same recorded time, and so come to
+//! the same answer.
 //!
 //! # Relies on
 //!
@@ -20,7 +20,7 @@
 //! # Guarantees
 //!
 //! A [`Checked`] command was signed by the parties that its terms name, for this cluster, with certificates that an
-//! anchor of the view vouches for, and its kind is the kind of its evidence ([`check`]; each fault has a variant of
+//! anchor of the view certifies, and its kind is the kind of its evidence ([`check`]; each fault has a variant of
 //! [`Error`], a vector in `evidence.json`, and a test in `tests/promises/evidence.rs`; test
 //! `no_flipped_bit_of_evidence_counts`).
 
@@ -35,7 +35,7 @@ use crate::view::View;
 /// Why evidence does not count.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not a well-formed signed object of its kind, or its signature does not hold.
+    /// It is not a well-formed signed object of its kind, or its signature does not verify.
     #[error("{what}: {source}")]
     Cose {
         /// Which evidence.
@@ -348,8 +348,8 @@ pub fn check_evidence_at(
 
 /// Checks an NRO by itself.
 ///
-/// The sender's chain must be valid at the deadline, so that an expiry can be proved years later, and at `at` if that is
-/// before it.
+/// The sender's chain must be valid at the deadline, so that an expiry can be proved years later, and at `at` if that
+/// is before it.
 pub fn check_nro(view: &View, bytes: &[u8], at: Timestamp) -> Result<Signed<Nro>, Error> {
     check_nro_at(Level::NEWEST, view, bytes, at)
 }

@@ -1,5 +1,5 @@
-//! How much of what came is shown in an error: enough to recognise it, and no more, however long it is. Nothing that steers
-//! a terminal: what is not shown by `Debug`, which escapes it, goes through [`plain`].
+//! Excerpts of untrusted input for error messages: long enough to recognize it, however long it is. They contain no
+//! terminal control characters: what is not escaped by `Debug` goes through [`plain`].
 
 use core::fmt::{self, Display, Write};
 
@@ -17,8 +17,8 @@ pub(crate) fn text(text: &str) -> String {
     text.chars().take(LENGTH).collect()
 }
 
-/// The beginning of what a value is written as. The rest is not written at all, which can take a while, nor is what comes
-/// behind a part that can't be. Nothing in it steers a terminal.
+/// The beginning of what a value is written as. The rest is not written at all, which can take a while, nor is what
+/// comes behind a part that can't be. Nothing in it steers a terminal.
 pub(crate) fn start(value: &impl Display) -> String {
     let mut start = Start(String::new());
     let _ = write!(start, "{value}");

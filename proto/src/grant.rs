@@ -1,10 +1,10 @@
-//! Grants: a member's signed word that it lets another lead.
+//! Grants: signed votes in a leader election.
 //!
 //! # Specification
 //!
-//! Raft's members believe whoever says that it was elected; these don't. A member that votes for a candidate in an
-//! election signs a grant for it and the term, and a leader shows the grants of a majority. Raft here may elect a second
-//! leader in one term, in the place of the first: then members have granted both, which convicts nobody.
+//! Plain Raft trusts any member that claims to be elected; Fairpost does not. A member that votes for a candidate in an
+//! election signs a grant for it and the term, and a leader shows the grants of a majority. Raft here may elect a
+//! second leader in one term, in place of the first: then members have granted both, which is no misconduct.
 //!
 //! # Guarantees
 //!
@@ -21,7 +21,7 @@ use crate::vote;
 /// Why a grant does not count.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not a well-formed grant, or its signature does not hold.
+    /// It is not a well-formed grant, or its signature does not verify.
     #[error("grant: {0}")]
     Cose(#[from] cose::Error),
     /// It lets somebody else lead, or at another time.

@@ -1,4 +1,4 @@
-//! The small values that everything else is made of: digests, identifiers, verdicts, times.
+//! The basic value types: digests, identifiers, verdicts, times.
 //!
 //! A value of one of these types is valid by construction; none of them is secret.
 

@@ -1,4 +1,4 @@
-//! Leaves: the one line that the evidence log has for a verdict, and that servers vote for.
+//! Leaves: the record that the evidence log has for a verdict, and that servers vote for.
 //!
 //! # Guarantees
 //!
@@ -78,7 +78,7 @@ impl Leaf {
         writer.finish()
     }
 
-    /// Parses the one encoding of a verdict leaf.
+    /// Parses the canonical encoding of a verdict leaf.
     pub fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;

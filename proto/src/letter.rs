@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! One encoding, and nothing in it but a well-formed NRO ([`parse_header`]; vectors `letter.json`).
+//! A canonical encoding, and nothing in it but a well-formed NRO ([`parse_header`]; vectors `letter.json`).
 
 use crate::cbor::{self, Reader, Writer};
 use crate::cose::{self, Signed};

@@ -1,12 +1,12 @@
-//! Levels: by which rules a cluster judges.
+//! Feature levels: the version of the rules that a cluster applies.
 //!
 //! All servers of a cluster must come to the same answer, also while some run an older version. So a rule that changes
-//! what counts belongs to a level, and holds in a cluster from the entry on that raises the cluster to it.
+//! what is valid belongs to a level, and applies in a cluster from the entry that raises the cluster to it.
 //!
 //! # Guarantees
 //!
-//! Whatever counts at a level counts at all later ones ([`crate::chain`]). So judges use the newest rules, and no proof of
-//! before loses anything.
+//! Whatever is valid at a level is valid at all later ones ([`crate::chain`]). So judges use the newest rules, and
+//! earlier proofs stay valid.
 
 use core::fmt;
 

@@ -1,7 +1,7 @@
 //! The Fairpost protocol: what every party signs, what opens a mail, and what a judge checks.
 //!
-//! Pure code: no I/O of its own (streams come as [`std::io::Read`] and [`std::io::Write`]), no clock, no
-//! network. Bytes from outside are parsed once, into types that can't hold an invalid value.
+//! Pure code: no I/O of its own (streams come as [`std::io::Read`] and [`std::io::Write`]), no clock, no network. Bytes
+//! from outside are parsed once, into types that can't hold an invalid value.
 
 #![deny(missing_docs)]
 

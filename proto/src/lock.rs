@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! Boneh-Franklin identity-based encryption, FullIdent (<https://eprint.iacr.org/2001/090>, section 4.2),
-//! with keys in G1 and signatures in G2, in the form that drand's timelock encryption gave it
-//! (<https://eprint.iacr.org/2023/189>; interoperable with tlock-js for a G2 beacon). The identity is [`Message::to_bytes`], hashed to G2 with the
+//! Boneh-Franklin identity-based encryption, FullIdent (<https://eprint.iacr.org/2001/090>, section 4.2), with keys in
+//! G1 and signatures in G2, in the form that drand's timelock encryption gave it (<https://eprint.iacr.org/2023/189>;
+//! interoperable with tlock-js for a G2 beacon). The identity is [`Message::to_bytes`], hashed to G2 with the
 //! ciphersuite of [`crate::threshold`]: so the private key of an identity is the token for that message.
 //!
 //! With P the generator of G1, PK the cluster's key, Q the message hashed to G2, and a file key of 16 bytes:
@@ -23,20 +23,20 @@
 //!            between 0 and the group's order
 //! ```
 //!
-//! A [`Locked`] is U || V || W. In H2, g is written as twelve base-field elements of 48 bytes, big-endian, the
-//! highest coefficient first at every level of the tower (Fp12 over Fp6 over Fp2 over Fp).
+//! A [`Locked`] is U || V || W. In H2, g is written as twelve base-field elements of 48 bytes, big-endian, the highest
+//! coefficient first at every level of the tower (Fp12 over Fp6 over Fp2 over Fp).
 //!
 //! To open it with a token T: sigma = V xor H2(e(U, T)), file key = W xor H4(sigma), and then U must equal rP.
 //!
 //! # Relies on
 //!
-//! The caller of [`Locked::unlock`] has verified the token ([`PublicKey::verify`]): only then does a failure say
-//! that the lock is bad.
+//! The caller of [`Locked::unlock`] has verified the token ([`PublicKey::verify`]): only then does a failure say that
+//! the lock is bad.
 //!
 //! # Guarantees
 //!
-//! - What opens is what was locked: any change to the 80 bytes, or another token, is refused ([`Locked::unlock`]
-//!   checks U = rP; test `no_changed_byte_opens`).
+//! - What opens is what was locked: any change to the 80 bytes, or another token, is refused ([`Locked::unlock`] checks
+//!   U = rP; test `no_changed_byte_opens`).
 //! - It is the published construction (test `a_lock_made_by_tlock_opens`).
 
 use core::fmt;

@@ -1,10 +1,10 @@
-//! Merkle trees over lists that only grow: the evidence log, and the ballots in which servers vote.
+//! Merkle trees over append-only lists: the evidence log, and the ballots in which servers vote.
 //!
 //! # Specification
 //!
-//! RFC 9162 §2.1, with SHA-256. A leaf's hash is SHA-256(0x00 ‖ leaf), a node's SHA-256(0x01 ‖ left ‖ right), the root of
-//! the empty tree SHA-256 of nothing. A tree of n > 1 leaves has the first k of them on its left, where k is the largest
-//! power of two below n, and the others on its right.
+//! RFC 9162 §2.1, with SHA-256. A leaf's hash is SHA-256(0x00 ‖ leaf), a node's SHA-256(0x01 ‖ left ‖ right), the root
+//! of the empty tree SHA-256 of nothing. A tree of n > 1 leaves has the first k of them on its left, where k is the
+//! largest power of two below n, and the others on its right.
 //!
 //! Nodes are named by level and index: the node at level l and index i is the root over the leaves from i·2^l up to,
 //! not including, (i + 1)·2^l. Only such complete nodes are ever stored; they never change as the tree grows.

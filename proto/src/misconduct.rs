@@ -1,18 +1,19 @@
-//! Proof of misconduct: two things that one server signed and that no honest server signs both.
+//! Proof of misconduct: two contradictory statements that one server signed (equivocation).
 //!
 //! # Specification
 //!
 //! An honest member votes for one leaf of an exchange in a round, signs one root for a size of the evidence log, and
-//! stamps one entry for a term and sequence. An honest quorum signs one verdict on an exchange. Whoever did two of a kind is
-//! convicted by its own signatures, to anybody who holds the cluster's trust file: no witness is needed, and none is believed.
+//! stamps one entry for a term and sequence. An honest quorum signs one verdict on an exchange. Whoever signed two of a
+//! kind is convicted by its own signatures, to anybody who holds the cluster's trust file: no witness is needed, and
+//! none is trusted.
 //!
 //! # Relies on
 //!
-//! The [`Trust`] handed in is of the cluster that the judge means.
+//! The [`Trust`] that is passed in is of the cluster that the judge means.
 //!
 //! # Guarantees
 //!
-//! A [`ProvenMisconduct`] exists only for two valid signatures of one member (or two valid tokens) over statements that
+//! A [`VerifiedMisconduct`] exists only for two valid signatures of one member (or two valid tokens) over statements that
 //! contradict each other ([`verify`]; vectors `misconduct.json` break each condition in turn; test
 //! `no_honest_member_can_be_convicted`).
 
@@ -50,7 +51,7 @@ pub enum Error {
     /// Its genesis and views do not hold together.
     #[error("misconduct: {0}")]
     Trust(#[from] trust::Error),
-    /// One of its statements is not one, or its signature does not hold.
+    /// One of its statements is not one, or its signature does not verify.
     #[error("misconduct: {0}")]
     Statement(#[from] cose::Error),
     /// A token is not one, or not the cluster's.
@@ -70,7 +71,7 @@ pub enum Error {
         /// The one that it is about.
         found: ClusterId,
     },
-    /// A statement was made in a view that the file does not hold.
+    /// A statement was made in a view that the file does not verify.
     #[error("misconduct: a statement is of epoch {found}, and the file knows views up to epoch {newest}")]
     Epoch {
         /// The newest view's epoch.
@@ -174,7 +175,7 @@ impl fmt::Display for Culprit {
 
 /// What a proof of misconduct proves.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProvenMisconduct {
+pub struct VerifiedMisconduct {
     /// Who did it.
     pub culprit: Culprit,
     /// What both statements are about.
@@ -260,13 +261,13 @@ impl Misconduct {
         writer.finish()
     }
 
-    /// Parses the one encoding of a proof of misconduct.
+    /// Parses the canonical encoding of a proof of misconduct.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         Self::read(bytes, Trust::parse)
     }
 
-    /// The same for a judge, who trusts in the cluster `trusted`. Of another cluster it reads no views, which could cost a judge minutes: such a proof
-    /// is good for nothing but to be refused by [`verify`].
+    /// The same for a judge, who trusts in the cluster `trusted`. Of another cluster it reads no views, which could
+    /// cost a judge minutes: such a proof is good for nothing but to be refused by [`verify`].
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
         Self::read(bytes, |trust| Trust::parse_for(trust, trusted))
     }
@@ -329,8 +330,8 @@ impl Equivocation {
 ///
 /// # Errors
 ///
-/// The first condition that does not hold. Then nobody is convicted, least of all whom the file accuses.
-pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<ProvenMisconduct, Error> {
+/// The first condition that does not verify. Then nobody is convicted, least of all whom the file accuses.
+pub fn verify(misconduct: &Misconduct, trusted: &Trust) -> Result<VerifiedMisconduct, Error> {
     let trust = &misconduct.trust;
     let (expected, found) = (trusted.cluster(), trust.cluster());
     if expected != found {
@@ -411,7 +412,7 @@ fn by_a_member<P: Placed>(
     trust: &Trust,
     signed: [&Signed<P>; 2],
     said: [Said; 2],
-) -> Result<ProvenMisconduct, Error> {
+) -> Result<VerifiedMisconduct, Error> {
     let [first, second] = signed;
     let member = author(trust, first)?;
     author(trust, second)?;
@@ -439,7 +440,7 @@ fn author<'t, P: Placed>(trust: &'t Trust, signed: &Signed<P>) -> Result<&'t Mem
     Ok(member)
 }
 
-fn contradiction(culprit: Culprit, said: [Said; 2]) -> Result<ProvenMisconduct, Error> {
+fn contradiction(culprit: Culprit, said: [Said; 2]) -> Result<VerifiedMisconduct, Error> {
     let [first, second] = said;
     let ((subject, first), (other, second)) = (first?, second?);
     if subject != other {
@@ -448,5 +449,5 @@ fn contradiction(culprit: Culprit, said: [Said; 2]) -> Result<ProvenMisconduct, 
     if first == second {
         return Err(Error::Alike(first));
     }
-    Ok(ProvenMisconduct { culprit, subject, first, second })
+    Ok(VerifiedMisconduct { culprit, subject, first, second })
 }

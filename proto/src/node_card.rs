@@ -1,20 +1,20 @@
-//! Node cards: what a new server says of itself to whoever writes the proposal.
+//! Node cards: a new server's signed name, address and key, for whoever writes the proposal.
 //!
 //! # Guarantees
 //!
 //! A card that passed [`check`] was signed by the identity key that it names: nobody brings another's key into a
 //! proposal under a name of its own (vectors `node_card.json`). Whether the server is the one that one means can't be
-//! seen in it: operators compare the key's id.
+//! told from the card: operators compare the key's id.
 
 use crate::cbor::{Map, Reader, Writer};
 use crate::cose::{self, Payload, Signed};
 use crate::ids::KeyId;
 use crate::view::{self, Member};
 
-/// Why a card is not believed.
+/// Why a card is not trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not a well-formed card, or its signature does not hold.
+    /// It is not a well-formed card, or its signature does not verify.
     #[error("node card: {0}")]
     Cose(#[from] cose::Error),
     /// It says to be signed by another key than the one that it names.

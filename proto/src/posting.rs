@@ -1,18 +1,19 @@
-//! Proof of posting: that a sender had signed a mail by some time, whatever has become of it since.
+//! Proof of posting: that a sender had signed a mail by some time, whatever its verdict.
 //!
 //! # Specification
 //!
-//! Each server that is shown an NRO signs the NRO's digest and the time by its own clock: a [`Posting`]. That decides nothing, and no server keeps
-//! it. A [`PostingProof`] has the postings of `q` members of one view. Of the `f + 1` earliest at least one is honest, so the mail was there
-//! at the latest of these times ([`Posted::time`]).
+//! Each server that is shown an NRO signs the NRO's digest and the time by its own clock: a [`Posting`]. That decides
+//! nothing, and no server keeps it. A [`PostingProof`] has the postings of `q` members of one view. Of the `f + 1`
+//! earliest at least one is honest, so the mail existed at the latest of these times ([`Posted::time`]).
 //!
 //! # Relies on
 //!
-//! The [`Trust`] handed in is of the cluster that the judge means.
+//! The [`Trust`] that is passed in is of the cluster that the judge means.
 //!
 //! # Guarantees
 //!
-//! [`Posted`] exists only for an NRO that counts, and that a quorum was shown (vectors `posting.json` break each condition in turn).
+//! [`Posted`] exists only for a valid NRO, and that a quorum was shown (vectors `posting.json` break each condition in
+//! turn).
 
 use std::io::{Read, Seek};
 
@@ -51,7 +52,7 @@ pub enum Error {
     /// Its genesis and views do not hold together.
     #[error("posting: {0}")]
     Trust(#[from] trust::Error),
-    /// A posting is not one, or its signature does not hold.
+    /// A posting is not one, or its signature does not verify.
     #[error("posting: {0}")]
     Cose(#[from] cose::Error),
     /// It is about another cluster than the trusted one.
@@ -215,7 +216,7 @@ impl PostingProof {
         writer.finish()
     }
 
-    /// Parses the one encoding, for a judge who trusts in the cluster `trusted`.
+    /// Parses the canonical encoding, for a judge who trusts in the cluster `trusted`.
     ///
     /// # Errors
     ///

@@ -1,11 +1,11 @@
-//! The proof file: everything that a judge needs, but for the trust in one cluster.
+//! The proof file: everything that a judge needs, except the cluster's trust file.
 //!
-//! A proof of fraud is a proof with another claim, since both rest on the same evidence. Only the last step differs: the mail
-//! must not open to what the terms promise.
+//! A proof of fraud is a proof with another claim, since both rest on the same evidence. Only the last step differs:
+//! the mail must not open to what the terms promise.
 //!
 //! # Guarantees
 //!
-//! A [`Proof`] is well-formed: its trust file holds together, its points are points ([`Proof::parse`]; vectors
+//! A [`Proof`] is well-formed: its trust file is consistent, and its curve points are valid ([`Proof::parse`]; vectors
 //! `proof.json`; test `no_flipped_bit_of_a_proof_convinces`).
 
 use crate::cbor::{self, Reader, Writer};
@@ -49,7 +49,7 @@ pub enum Error {
 pub enum Claim {
     /// The exchange has this verdict.
     Verdict,
-    /// The sender locked something else than it signed.
+    /// The sender locked something other than what it signed.
     Fraud,
 }
 
@@ -94,13 +94,13 @@ impl Proof {
         writer.finish()
     }
 
-    /// Parses the one encoding of a proof.
+    /// Parses the canonical encoding of a proof.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         Self::read(bytes, Trust::parse)
     }
 
-    /// The same for a judge, who trusts in the cluster `trusted`. Of another cluster it reads no views, which could cost a judge minutes: such a proof
-    /// is good for nothing but to be refused by [`crate::verify::verify`].
+    /// The same for a judge, who trusts in the cluster `trusted`. Of another cluster it reads no views, which could
+    /// cost a judge minutes: such a proof is good for nothing but to be refused by [`crate::verify::verify`].
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
         Self::read(bytes, |trust| Trust::parse_for(trust, trusted))
     }

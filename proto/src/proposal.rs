@@ -80,7 +80,7 @@ impl Proposal {
         Self::parse(&writer.finish())
     }
 
-    /// Parses the one encoding of a proposal.
+    /// Parses the canonical encoding of a proposal.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = view::start(bytes)?;
         let mut map = reader.map()?;

@@ -1,10 +1,10 @@
-//! How many servers it takes.
+//! Quorum sizes.
 //!
 //! # Specification
 //!
 //! Of `n` servers at most `f` are compromised, and `n ≥ 3f + 1`. A quorum is `q = ⌊(n + f) / 2⌋ + 1` of them. Then
-//! `q ≤ n − f`, so the honest ones reach it alone, and `2q − n ≥ f + 1`, so any two quorums share an honest server.
-//! The tests below check both for every size that can be built.
+//! `q ≤ n − f`, so the honest ones reach it alone, and `2q − n ≥ f + 1`, so any two quorums share an honest server. The
+//! tests below check both for every size that can be built.
 
 /// What is wrong with a cluster's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,7 +67,7 @@ impl Quorum {
         (self.n + self.f) / 2 + 1
     }
 
-    /// How many servers must say that they hold nothing of an exchange before it is believed that no token had been
+    /// How many servers must say that they hold nothing of an exchange before it is trusted that no token had been
     /// made: n − (q − f) + 1. Of the `q` whose shares made one, at least `q − f` are honest and hold what it rests on;
     /// so only the others, n − (q − f) at most, could say so.
     pub const fn denials(self) -> usize {

@@ -2,20 +2,20 @@
 //!
 //! # Specification
 //!
-//! A request names cluster, method, exchange, the digest of what comes with it, a time and a nonce. A server takes it
+//! A request names cluster, method, exchange, the digest of what comes with it, a time and a nonce. A server accepts it
 //! when its own clock is within [`WINDOW`] of that time, and when its signer is a party: the key that the terms name
 //! (whatever has become of its certificate since), or, where the terms name none, a key with a valid certificate for
 //! the recipient's address. To redeem and to refuse is for the recipient, to withdraw for the sender; status and proof
 //! are for both.
 //!
-//! So a request says little of how many people there are: a sender can name any number of keys, and hold them all. A server that
-//! counts requests by who asks looks whether the key [`is_certified`].
+//! So a request says little of how many people there are: a sender can name any number of keys, and hold them all. A
+//! server that limits requests by caller checks whether the key [`is_certified`].
 //!
 //! # Guarantees
 //!
 //! What a [`check`]ed request carries is what its signer meant to send, to this cluster, by this call, within the last
 //! minutes (vectors `request.json`; `tests/promises/request.rs` reaches each variant of [`Error`]). Within its window a
-//! request can be sent again by whoever saw it: all methods are safe to repeat.
+//! request can be replayed by whoever saw it: all methods are idempotent.
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::chain::{self, Chain};
@@ -31,7 +31,7 @@ pub const WINDOW: Span = Span::from_seconds(300);
 /// Why a request is not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not a well-formed request, or its signature does not hold.
+    /// It is not a well-formed request, or its signature does not verify.
     #[error("request: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster.
@@ -94,7 +94,7 @@ pub enum Error {
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Method {
-    /// Hand in the receipt; get the release token.
+    /// Submit the receipt; get the release token.
     Redeem,
     /// Call the exchange off.
     Withdraw,
@@ -212,8 +212,8 @@ pub fn check(
     Ok(signed)
 }
 
-/// Whether an authority of the view has certified the key that signed a request which [`check`] has taken: now, or when the terms
-/// were made.
+/// Whether a CA of the view has certified the key that signed a request which [`check`] has taken: now, or when the
+/// terms were made.
 pub fn is_certified(view: &View, request: &Signed<Request>, nro: &Signed<Nro>, server: Timestamp) -> bool {
     let (signer, terms) = (request.signer(), &nro.payload().terms);
     let address = terms.recipient.address.as_str();

@@ -1,14 +1,17 @@
-//! Revocations: a person's certificate counts no more.
+//! Revocation of a person's certificate.
 //!
 //! # Specification
 //!
-//! The authority that issued a certificate says so, or as many operators as the view asks for; where there are none, a quorum of the
-//! members. An authority with an Ed25519 key can sign it as operators do; any other one has the certificate in its revocation list (CRL). Their word goes into the log as one command. From the next command on nothing is recorded that rests on a signature under that certificate but an
-//! expiry: whatever came earlier stands. So a judge need not ask for revocations: what a quorum voted for was recorded before.
+//! The CA that issued a certificate says so, or as many operators as the view asks for; where there are none, a quorum
+//! of the members. A CA with an Ed25519 key can sign it as operators do; any other one has the certificate in its
+//! revocation list (CRL). The revocation goes into the log as one command. From the next command on nothing is recorded
+//! that rests on a signature under that certificate but an expiry: whatever came earlier stays valid. So a judge need
+//! not ask for revocations: what a quorum voted for was recorded before.
 //!
 //! # Guarantees
 //!
-//! [`ApprovedRevocation::agreed`] gives only what those have signed for this very certificate and cluster (vectors `revocation.json`).
+//! [`ApprovedRevocation::agreed`] gives only what those have signed for this very certificate and cluster (vectors
+//! `revocation.json`).
 
 use std::collections::BTreeMap;
 
@@ -21,7 +24,7 @@ use crate::ids::{ClusterId, Digest, KeyId};
 use crate::upgrade;
 use crate::view::View;
 
-/// At least as many as a view has operators, or members, and an authority.
+/// At least as many as a view has operators, or members, and a CA.
 const MOST: u64 = 65;
 
 /// Why a revocation does not count.
@@ -34,7 +37,7 @@ pub enum Error {
     /// What it revokes is no certificate.
     #[error("revocation: {0}")]
     Certificate(#[from] chain::Error),
-    /// An approval is not well-formed, or its signature does not hold.
+    /// An approval is not well-formed, or its signature does not verify.
     #[error("approval of a revocation: {0}")]
     Cose(#[from] cose::Error),
     /// Something else was approved.
@@ -45,10 +48,10 @@ pub enum Error {
         /// What it is.
         found: Revocation,
     },
-    /// The authority's list does not revoke it.
+    /// The CA's list does not revoke it.
     #[error(transparent)]
     Crl(#[from] CrlError),
-    /// There is a list, and no authority of this view issued the certificate.
+    /// There is a list, and no CA of this view issued the certificate.
     #[error("no CA that this cluster trusts has issued the certificate, so no revocation list applies")]
     NoIssuer,
     /// The approvals are not in order, or one is there twice.
@@ -114,7 +117,7 @@ pub struct ApprovedRevocation {
     certificate: Vec<u8>,
     revocation: Revocation,
     approvals: BTreeMap<KeyId, Signed<Revocation>>,
-    /// The list of the authority that issued the certificate, DER: then nobody else is asked.
+    /// The list of the CA that issued the certificate, DER: then nobody else is asked.
     crl: Option<Vec<u8>>,
 }
 
@@ -136,13 +139,13 @@ impl ApprovedRevocation {
         self.approvals.insert(signer, Signed::sign(self.revocation, signer, key));
     }
 
-    /// Has the authority's revocation list, DER, take the place of all approvals.
+    /// Has the CA's revocation list, DER, take the place of all approvals.
     #[must_use]
     pub fn with_crl(self, crl: Vec<u8>) -> Self {
         Self { approvals: BTreeMap::new(), crl: Some(crl), ..self }
     }
 
-    /// Whether it rests on an authority's list.
+    /// Whether it rests on a CA's list.
     pub const fn has_crl(&self) -> bool {
         self.crl.is_some()
     }
@@ -185,7 +188,7 @@ impl ApprovedRevocation {
         writer.finish()
     }
 
-    /// Parses the one encoding. No signature is checked yet.
+    /// Parses the canonical encoding. No signature is checked yet.
     ///
     /// # Errors
     ///

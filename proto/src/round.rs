@@ -2,20 +2,20 @@
 //!
 //! # Specification
 //!
-//! - **Statement**: what a member knows of the exchange, and its promise to vote and to acknowledge in no round below this
-//!   one, and to give no share on a certificate of round 1 alone. It carries the certificate of the highest round that its
-//!   author holds for the exchange, whole. Statements of a quorum open the round: from them everybody computes the one leaf
-//!   that may be voted for in it.
-//! - **Acknowledgement**: its author has the certificate of this leaf on disk, and has promised no higher round. In later
-//!   rounds a share is given only against the acknowledgements of a quorum.
+//! - **Statement**: what a member knows of the exchange, and its promise to vote and to acknowledge in no round below
+//!   this one, and to give no share on a certificate of round 1 alone. It carries the quorum certificate of the highest
+//!   round that its author holds for the exchange, whole. Statements of a quorum open the round: from them everybody
+//!   computes the one leaf that may be voted for in it.
+//! - **Acknowledgement**: its author has the certificate of this leaf on disk, and has promised no higher round. In
+//!   later rounds a share is given only against the acknowledgements of a quorum.
 //!
 //! A member gives at most one statement for each exchange and round, and always the same bytes.
 //!
 //! # Guarantees
 //!
 //! A parsed [`Statement`] is for round 2 or later, and its certificate, if it has one, for the same exchange: of a
-//! lower round, or of an earlier epoch. Whether that certificate is a quorum's is for [`Certificate::check`] to say (vectors `statement.json`,
-//! `acknowledgement.json`).
+//! lower round, or of an earlier epoch. Whether that certificate is a quorum's is for [`Certificate::check`] to say
+//! (vectors `statement.json`, `acknowledgement.json`).
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cose::{self, Payload};

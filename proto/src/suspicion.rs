@@ -1,9 +1,9 @@
-//! Suspicions: a member's signed word that a leader does nothing.
+//! Suspicions: a member's signed statement that a leader makes no progress.
 //!
 //! # Specification
 //!
-//! A member whose command the leader of a Raft term has not brought about in time signs a suspicion of that leader, in
-//! that term. Suspicions of `f + 1` members, of which one at least is honest, have the others follow that leader no more. A
+//! A member whose command the leader of a Raft term has not ordered in time signs a suspicion of that leader, in that
+//! term. Suspicions of `f + 1` members, of which one at least is honest, make the others stop following that leader. A
 //! suspicion is for one term: it says nothing about the same member in another.
 //!
 //! # Guarantees
@@ -22,7 +22,7 @@ use crate::vote;
 /// Why a suspicion does not count.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not a well-formed suspicion, or its signature does not hold.
+    /// It is not a well-formed suspicion, or its signature does not verify.
     #[error("suspicion: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster.

@@ -151,7 +151,7 @@ impl Terms {
         Self::parse(&bytes)
     }
 
-    /// Parses the one encoding of terms.
+    /// Parses the canonical encoding of terms.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let fields = read(&mut reader)?;

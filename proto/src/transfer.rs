@@ -1,10 +1,11 @@
-//! Transfers of the lead: a leader's signed word that another member is to lead after it.
+//! Leadership transfer: a leader's signed statement that another member is to lead after it.
 //!
 //! # Specification
 //!
-//! Members that hear a leader give no vote to anybody else. A leader that is to make room signs a transfer for one successor, and whoever
-//! follows it lets that one, and nobody else, call an election meanwhile. It is good for the leader's own term, and so for one election: with
-//! that the term ends. The successor still needs the votes of a majority.
+//! Members that hear a leader give no vote to anybody else. A leader that steps down signs a transfer for one
+//! successor, and whoever follows it lets that one, and nobody else, call an election meanwhile. It is valid for the
+//! leader's own term, and so for one election: with that the term ends. The successor still needs the votes of a
+//! majority.
 //!
 //! # Guarantees
 //!
@@ -22,7 +23,7 @@ use crate::vote;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is not a well-formed transfer, or its signature does not hold.
+    /// It is not a well-formed transfer, or its signature does not verify.
     #[error("transfer: {0}")]
     Cose(#[from] cose::Error),
     /// It names another successor, or is of another term.

@@ -1,11 +1,11 @@
-//! What a client or a judge must hold of a cluster: its genesis and the views that followed.
+//! A cluster's root of trust for clients and judges: its genesis and the views that followed.
 //!
 //! # Guarantees
 //!
-//! In a [`Trust`] that exists, a token of `PK` stands under the genesis and under every view, each view follows the one
+//! In a [`Trust`] that exists, the genesis and every view are signed by a token of `PK`, each view follows the one
 //! before it, and `PK` is the same in all ([`Trust::new`], [`Trust::extend`]; vectors `trust.json`,
-//! `tests/promises/trust.rs`). Whether it is the cluster that one *means* can't be seen in it: the file must come from
-//! a source that its holder trusts, or match a cluster id that does.
+//! `tests/promises/trust.rs`). Whether it is the cluster that one *means* can't be told from its content: the file must
+//! come from a source that its holder trusts, or match a cluster id that does.
 
 use crate::cbor::{self, Reader, Writer};
 use crate::ids::{ClusterId, Digest};
@@ -18,7 +18,7 @@ const MAX_VIEWS: u64 = 4096;
 /// The largest trust file that is read at all.
 pub const MAX_BYTES: usize = 8 * 1024 * 1024;
 
-/// Why a trust file is not believed.
+/// Why a trust file is not trusted.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that is read.
@@ -93,13 +93,13 @@ impl Trust {
         Ok(Self { current: genesis.clone(), views: vec![(genesis, token)] })
     }
 
-    /// Parses and checks the one encoding of a trust file.
+    /// Parses and checks the canonical encoding of a trust file.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         Self::read(bytes, None)
     }
 
-    /// The same for who trusts in the cluster `trusted`. Of another one only the genesis is read: anybody can fill a file with views of a cluster
-    /// of their own, and to check them all takes long.
+    /// The same for who trusts in the cluster `trusted`. Of another one only the genesis is read: anybody can fill a
+    /// file with views of a cluster of their own, and to check them all takes long.
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
         Self::read(bytes, Some(trusted))
     }

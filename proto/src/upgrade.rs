@@ -1,13 +1,15 @@
-//! Upgrades: the operators' word that the cluster goes to a higher [`Level`].
+//! Upgrades: the operators' signed approval to raise the cluster's feature [`Level`].
 //!
 //! # Specification
 //!
-//! As many operators as the view asks for sign the level that is to come; where there are none, a quorum of the members does. Their approvals
-//! go into the log as one command, and from the next entry on all servers judge by the rules of that level.
+//! As many operators as the view asks for sign the level that is to come; where there are none, a quorum of the members
+//! does. Their approvals go into the log as one command, and from the next entry on all servers apply the rules of that
+//! level.
 //!
 //! # Guarantees
 //!
-//! [`ApprovedUpgrade::agreed`] gives only what so many distinct signers of this very view have signed (vectors `upgrade.json`).
+//! [`ApprovedUpgrade::agreed`] gives only what enough distinct signers of this very view have signed (vectors
+//! `upgrade.json`).
 
 use std::collections::BTreeMap;
 
@@ -31,7 +33,7 @@ pub enum Error {
     /// It is not the deterministic CBOR that the format gives.
     #[error("upgrade: {0}")]
     Cbor(#[from] cbor::Error),
-    /// An approval is not well-formed, or its signature does not hold.
+    /// An approval is not well-formed, or its signature does not verify.
     #[error("approval of an upgrade: {0}")]
     Cose(#[from] cose::Error),
     /// Something else was approved.
@@ -170,7 +172,7 @@ impl ApprovedUpgrade {
         writer.finish()
     }
 
-    /// Parses the one encoding. No signature is checked yet.
+    /// Parses the canonical encoding. No signature is checked yet.
     ///
     /// # Errors
     ///

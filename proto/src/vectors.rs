@@ -1,7 +1,7 @@
 //! Reads the vectors under `proto/vectors`, for tests.
 //!
-//! A file is a JSON array of objects. Each has a `name`, a `meaning` for whoever implements the format anew,
-//! `valid`, and where that is false a part of the `error`'s text; the other fields are the vector's own.
+//! A file is a JSON array of objects. Each has a `name`, a `meaning` for whoever implements the format again, `valid`,
+//! and where that is false a part of the `error`'s text; the other fields are the vector's own.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

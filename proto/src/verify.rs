@@ -1,23 +1,23 @@
-//! The judge: from a proof file and the trust in a cluster, with no network, to one answer.
+//! The proof verifier ("judge"): checks a proof file against a cluster's trust file, offline.
 //!
 //! # Specification
 //!
 //! 1. **Trust**: the proof's genesis is the trusted one, its views chain to the same key.
 //! 2. **NRO**: the sender's chain, valid at the recorded time; the signature; the terms.
 //! 3. **Evidence**: the same for NRR, withdrawal or refusal, over this very NRO.
-//! 4. **Certificate**: votes of a quorum of one view for one leaf, which names this NRO and this evidence; its time
-//!    suits the verdict.
+//! 4. **Quorum certificate**: votes of a quorum of one view for one leaf, which names this NRO and this evidence; its
+//!    time is consistent with the verdict.
 //! 5. **Token**, of the cluster's key, for this exchange and this verdict. Votes without it prove nothing.
 //! 6. **Opening**: the sealed mail opens under the token, and its content is what the terms commit to. Without the
-//!    mail, or in CMP2 without its lock, the answer is "accepted, content not shown". With a mail that was not released there
-//!    is nothing to open; it must be the one that the NRO is about all the same.
+//!    mail, or in CMP2 without its lock, the answer is "accepted, content not shown". With a mail that was not released
+//!    there is nothing to open; it must be the one that the NRO is about all the same.
 //!
 //! The first step that fails ends the verification and names itself, with what was expected and what was found.
 //!
 //! # Relies on
 //!
-//! The [`Trust`] handed in is of the cluster that the judge means. The judge does not ask whether a certificate was revoked: voters record nothing under one that
-//! was ([`crate::revocation`]).
+//! The [`Trust`] that is passed in is of the cluster that the judge means. The judge does not ask whether a certificate
+//! was revoked: voters record nothing under one that was ([`crate::revocation`]).
 //!
 //! # Guarantees
 //!
@@ -53,7 +53,7 @@ pub enum Error {
         /// The proof's.
         found: ClusterId,
     },
-    /// Step 1: the votes are of a view that the proof does not hold.
+    /// Step 1: the votes are of a view that the proof does not verify.
     #[error("trust: the votes are of epoch {found}, and the proof knows views up to epoch {newest}")]
     Epoch {
         /// The newest view's epoch.
@@ -152,7 +152,9 @@ pub enum Error {
         found: Digest,
     },
     /// Step 6: fraud is claimed, and there is no mail to look at. For callers of [`verify`], which can't know that.
-    #[error("opening: fraud is claimed, and it takes the sealed mail to see it")]
+    #[error(
+        "opening: fraud is claimed, and it takes the sealed mail to see it: supply that mail to verify the claim"
+    )]
     FraudUnseen,
 }
 

@@ -1,20 +1,20 @@
-//! What was found to hold already: signatures and certificate paths that need not be computed again.
+//! A cache of verified signatures and certificate paths.
 //!
 //! # Specification
 //!
-//! A server meets the same objects several times: a receipt when it is handed in, when its entry is applied, when a
-//! client asks again; a certificate with each mail of its owner. Whether a signature holds, and which anchor signed a
-//! path of certificates, follows from bytes alone and never changes. So that is what is remembered, under the SHA-256 of all these
-//! bytes. What depends on the time (is a certificate valid *now*?), on an address or on a deadline is
-//! checked each time anew.
+//! A server meets the same objects several times: a receipt when it is submitted, when its entry is applied, when a
+//! client asks again; a certificate with each mail of its owner. Whether a signature verifies, and which anchor signed
+//! a path of certificates, follows from bytes alone and never changes. So that is what is remembered, under the SHA-256
+//! of all these bytes. What depends on the time (is a certificate valid *now*?), on an address or on a deadline is
+//! checked every time.
 //!
 //! Only success is remembered: what fails is checked again, and its error made again.
 //!
 //! # Guarantees
 //!
-//! - Nothing passes with a memo that would not pass without: the key covers every byte that was checked, signature
+//! - Nothing passes with the cache that would not pass without: the key covers every byte that was checked, signature
 //!   included (`no_flipped_bit_of_evidence_counts` in `tests/promises/hostile.rs`, whose view remembers the unflipped).
-//! - Its memory is bounded, whatever comes ([`LruCache`]; `old_ones_are_forgotten`).
+//! - Its memory is bounded, whatever the input ([`LruCache`]; `old_ones_are_forgotten`).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -40,7 +40,7 @@ pub(crate) struct VerifyCache {
 pub(crate) struct Path {
     /// The anchor's place in the view.
     pub(crate) anchor: usize,
-    /// How many authorities stand between it and the signer.
+    /// How many CAs stand between it and the signer.
     pub(crate) between: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Views: who the members are, which keys they have, and by which rules they decide.
+//! Views: a cluster's configuration in one epoch, with its members, their keys and its rules.
 //!
 //! # Specification
 //!
@@ -9,8 +9,8 @@
 //!
 //! # Guarantees
 //!
-//! A [`View`] that exists is consistent: members are distinct and sorted by name, operators are distinct, `n ≥ 3f + 1`, the commitment has just
-//! `q` points, at most as many operators must agree as there are ([`View::parse_genesis`],
+//! A [`View`] that exists is consistent: members are distinct and sorted by name, operators are distinct, `n ≥ 3f + 1`,
+//! the commitment has just `q` points, at most as many operators must agree as there are ([`View::parse_genesis`],
 //! [`View::parse_view`]; vectors `genesis.json`, `trust.json`).
 
 use core::ops::RangeInclusive;
@@ -76,7 +76,7 @@ pub enum Error {
         /// What is wrong.
         problem: &'static str,
     },
-    /// An authority that counts from a later level on only.
+    /// A CA that counts from a later level on only.
     #[error("the CA {subject} requires feature level {needed}, and this cluster is at level {found}")]
     Authority {
         /// Its name.
@@ -245,7 +245,7 @@ impl View {
         Self::parse_genesis(&writer.finish())
     }
 
-    /// Parses the one encoding of a genesis. The cluster's id is its digest.
+    /// Parses the canonical encoding of a genesis. The cluster's id is its digest.
     pub fn parse_genesis(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = start(bytes)?;
         let mut map = reader.map()?;
@@ -278,7 +278,7 @@ impl View {
         Self::parse_view(&writer.finish(), self.cluster)
     }
 
-    /// Parses the one encoding of a later view of `cluster`.
+    /// Parses the canonical encoding of a later view of `cluster`.
     pub fn parse_view(bytes: &[u8], cluster: ClusterId) -> Result<Self, Error> {
         let mut reader = start(bytes)?;
         let mut map = reader.map()?;
@@ -403,7 +403,8 @@ impl View {
         &self.body.parameters
     }
 
-    /// By which rules its cluster judges, until it is raised to a higher level. A server does not run a view whose level it does not know.
+    /// By which rules its cluster judges, until it is raised to a higher level. A server does not run a view whose
+    /// level it does not know.
     pub fn level(&self) -> Level {
         Level::new(self.body.parameters.feature_level).unwrap_or(Level::FIRST)
     }
@@ -422,7 +423,8 @@ impl View {
     }
 }
 
-/// What must hold of a constitution, whatever its commitment is. Gives the quorum, and the digests of the members' keys.
+/// What must hold of a constitution, whatever its commitment is. Gives the quorum, and the digests of the members'
+/// keys.
 pub(crate) fn check_draft(
     members: &[Member],
     faults: usize,

@@ -1,13 +1,15 @@
 //! Votes, and the quorum certificate that enough of them make.
 //!
-//! A ballot is a tree of its own, because a server may abstain from one leaf of an entry and vote for the others. Between servers
-//! a vote travels with a bitmap of its leaves, which all of them know, and proofs are made only for a certificate.
+//! A ballot is a tree of its own, because a server may abstain from one leaf of an entry and vote for the others.
+//! Between servers a vote travels with a bitmap of its leaves, which all of them know, and proofs are made only for a
+//! certificate.
 //!
 //! # Specification
 //!
 //! A member votes for leaves of an entry by signing the root of its **ballot**: the RFC 9162 tree over just the leaves
 //! that it votes for, in the entry's order. A leaf in a signed ballot is a vote; a leaf in the evidence log alone is
-//! not. The **certificate** of a leaf is the votes of `q` distinct members of one view whose ballots hold that leaf.
+//! not. The **quorum certificate** of a leaf is the votes of `q` distinct members of one view whose ballots contain
+//! that leaf.
 //!
 //! # Guarantees
 //!
@@ -31,7 +33,7 @@ pub enum Error {
     /// It is not the deterministic CBOR that the format gives.
     #[error("certificate: {0}")]
     Cbor(#[from] cbor::Error),
-    /// A vote is not one, or its signature does not hold.
+    /// A vote is not one, or its signature does not verify.
     #[error("vote {place}: {source}")]
     Vote {
         /// Its place in the certificate, from 0.
@@ -207,7 +209,7 @@ impl Certificate {
         writer.finish()
     }
 
-    /// Parses the one encoding of a certificate.
+    /// Parses the canonical encoding of a certificate.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;

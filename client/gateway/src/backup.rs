@@ -1,13 +1,13 @@
 //! Backup and restore of database and files, while gateways run.
 //!
 //! A backup is a directory: `gateway.db` (SQLite, whatever the source is), `files/`, and the clusters' newest trust
-//! files. It needs no key and holds none.
+//! files. It needs no key and contains none.
 //!
 //! # Guarantees
 //!
-//! - The rows are those of one moment. Files are written before the rows that name them, so all of those are there.
-//! - `gateway.db` gets its name last: a backup that was interrupted has none, and is not restored.
-//! - A restore adds to no existing data, and writes all rows in one transaction, after the files.
+//! - The rows are a consistent snapshot. Files are written before the rows that refer to them, so none is missing.
+//! - `gateway.db` is renamed into place last: a backup that was interrupted has none, and is not restored.
+//! - A restore requires an empty database, and writes all rows in one transaction, after the files.
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,6 @@ const DATABASE: &str = "gateway.db";
 /// So many files are copied at a time.
 const CONCURRENCY: usize = 16;
 
-/// What was copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BackupSummary {
     /// Mails of customers.

@@ -1,4 +1,4 @@
-//! The provider's and the customers' identity on mails, pages and certificates.
+//! The provider's and the customers' branding on mails, pages and delivery certificates.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;

@@ -1,4 +1,4 @@
-//! A circuit breaker. Without it, calls that wait for a dead service would take all places in the task queue.
+//! A circuit breaker. Without it, calls that wait for a dead service would occupy all workers of the task queue.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The authorities that this provider runs: whose word it is that an address belongs to a key.
+//! The provider's CAs, which certify that an address belongs to a key.
 
 use std::path::Path;
 
@@ -7,13 +7,12 @@ use fairpost::{Address, Identity, Span, Timestamp, Trust, ca};
 
 use crate::Config;
 
-/// For more days no certificate is valid: whoever asks for so many learns when the authority's own ends.
+/// For more days no certificate is valid: whoever asks for so many learns when the CA's own ends.
 const TOO_MANY_DAYS: u32 = 400 * 365;
 
-/// Whom an authority certifies.
+/// Whom a CA certifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CaRole {
-    /// The provider's customers.
     Customers,
     /// Anybody who picks up a mail here.
     Recipients,
@@ -28,7 +27,7 @@ impl CaRole {
         }
     }
 
-    /// The key of its folder in the configuration.
+    /// The key of its directory in the configuration.
     pub const fn key(self) -> &'static str {
         match self {
             Self::Customers => "authority",
@@ -37,13 +36,13 @@ impl CaRole {
     }
 }
 
-/// The authorities that the configuration names, with their folders.
+/// The CAs that the configuration names, with their directories.
 pub fn all(config: &Config) -> impl Iterator<Item = (CaRole, &Path)> {
     let recipients = config.pickup.as_ref().map(|pickup| (CaRole::Recipients, pickup.authority.as_path()));
     std::iter::once((CaRole::Customers, config.authority.as_path())).chain(recipients)
 }
 
-/// When the authority's certificate ends.
+/// When the CA's certificate ends.
 ///
 /// # Errors
 ///
@@ -57,11 +56,11 @@ pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Tim
     }
 }
 
-/// Whether the cluster believes whom this authority certifies at this domain: tried with a key that is thrown away.
+/// Whether the cluster trusts whom this CA certifies at this domain: tried with a key that is thrown away.
 ///
 /// # Errors
 ///
-/// When the authority can't certify anybody now, or the cluster would not believe it.
+/// When the CA can't certify anybody now, or the cluster would not trust it.
 pub fn is_believed(domain: &str, folder: &Path, cluster: &Trust, now: Timestamp) -> anyhow::Result<()> {
     let mut somebody = somebody(domain)?;
     let certificate = ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), 1, now)?;

@@ -1,7 +1,7 @@
-//! The clusters that decide. New mails go to them by weight; each mail stays with its own.
+//! The configured clusters. New mails are distributed by weight, and each mail stays with its cluster.
 //!
-//! A cluster's members change. The gateway asks each cluster once a day who they are now, and keeps that beside its data: so it goes on with a trust file whose
-//! servers are long gone.
+//! A cluster's members change. Once a day the gateway fetches each cluster's latest trust file and stores it in its
+//! data directory, so it keeps working with a configured trust file whose servers are long gone.
 
 use std::collections::HashSet;
 use std::convert::Infallible;

@@ -1,6 +1,6 @@
 //! Writes a customer's evidence into a directory: one directory for each mail, the trust files, and `index.csv`.
 //!
-//! The index gets its name last, so an export that was interrupted has none.
+//! The index is renamed into place last, so an export that was interrupted has none.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write as _};
@@ -34,10 +34,8 @@ const COLUMNS: [&str; 13] = [
     "files",
 ];
 
-/// What was exported.
 #[derive(Debug, Default, Serialize)]
 pub struct ExportSummary {
-    /// Mails.
     pub mails: u64,
     /// Their certificates, proofs and openings.
     pub files: u64,

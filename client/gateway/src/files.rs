@@ -1,10 +1,10 @@
-//! The files that belong to mails: sealed parts, proofs, certificates. In a folder, or in an S3 bucket.
+//! The files that belong to mails: sealed parts, proofs, certificates. In a directory, or in an S3 bucket.
 //!
 //! # Guarantees
 //!
-//! - A file is there whole or not at all, and synced before [`Files::put`] returns (test `a_file_is_whole_or_not_there`).
-//! - No name leads out of the folder or the bucket's part (test `names_stay_inside`).
-//! - Memory does not grow with a file: it goes from disk to disk, or over the network piece by piece.
+//! - A file is written atomically, and synced before [`Files::put`] returns (test `a_file_is_whole_or_not_there`).
+//! - No name escapes the directory or the bucket's prefix (test `names_stay_inside`).
+//! - Memory does not grow with a file: it is streamed.
 
 mod bucket;
 mod content;
@@ -38,10 +38,11 @@ enum Place {
 }
 
 impl Files {
-    /// Opens a folder, which is made if it is missing, or `s3://BUCKET?endpoint=URL&region=REGION`.
+    /// Opens a directory, which is made if it is missing, or `s3://BUCKET?endpoint=URL&region=REGION`.
     ///
-    /// `s3://BUCKET/PREFIX?…` keeps to names that begin with `PREFIX/`. Without an endpoint the bucket is Amazon's. The keys are in
-    /// `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or in a credentials file as Amazon's own tools have it.
+    /// `s3://BUCKET/PREFIX?…` keeps to names that begin with `PREFIX/`. Without an endpoint the bucket is Amazon's. The
+    /// keys are in `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or in a credentials file as Amazon's own tools have
+    /// it.
     ///
     /// # Errors
     ///

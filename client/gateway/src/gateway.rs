@@ -1,4 +1,4 @@
-//! What every part of the gateway works with.
+//! The context that all parts of the gateway share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,6 @@ use crate::webhooks::Webhooks;
 
 /// One gateway: its configuration, its store, and whom it talks to. Shared by all of its parts.
 pub struct Gateway {
-    /// The configuration.
     pub config: Config,
     /// Mails, deliveries, tasks and files.
     pub store: Store,

@@ -12,8 +12,8 @@
 //!
 //! | module | its job |
 //! |---|---|
-//! | [`check`], [`demo`], [`init`] | finds what is wrong; shows all parts on one machine; writes a first configuration |
-//! | [`run`], [`backup`], [`export`] | starts and stops the parts; copies the data; writes a customer's evidence |
+//! | [`check`], [`demo`], [`init`] | checks the set-up; runs a demo on one machine; writes a first configuration |
+//! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports a customer's evidence |
 //! | [`lmtp`], [`api`], [`pickup`], [`well_known`], [`monitor`] | front ends: Postfix, programs, recipients, other providers, Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
@@ -21,14 +21,14 @@
 //! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`ca`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
-//! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | what depends on nothing of the above |
+//! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
 //!
 //! # Guarantees
 //!
-//! - What was answered with 250 is stored, synced, and reaches an end: a mail's stage and its next tasks change in one
-//!   transaction ([`store::Store::complete`]).
+//! - A mail that got a 250 reply is stored, synced, and reaches a final stage: a mail's stage and its next tasks change
+//!   in one transaction ([`store::Store::complete`]).
 //! - All that is stored of a mail is encrypted for the gateway's keys. Its original is kept only until the sender's
-//!   first notification, unless her domain has opted in.
+//!   first notification, unless the sender's domain has opted in.
 
 pub mod api;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! What belongs to this machine: ports that serve it alone, and the user as whom the gateway runs.
+//! The local machine: ports that serve only loopback clients, and the user that the gateway runs as.
 
 use std::os::unix::fs::MetadataExt as _;
 
@@ -9,8 +9,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
-/// Answers only who names a loopback address or `localhost`: a page in somebody's browser that was loaded from elsewhere can't read what
-/// is here, also where its own name leads to this machine.
+/// Answers only who names a loopback address or `localhost`: a page in somebody's browser that was loaded from
+/// elsewhere can't read what is here, also where its own name leads to this machine.
 pub(crate) async fn serve_only(request: Request, next: Next) -> Response {
     let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
     let mut response = match host {

@@ -1,6 +1,6 @@
 //! `fairpost-gateway`: certified mail from any mail program.
 //!
-//! One file for each verb; what they do is in the library.
+//! One file for each subcommand; what they do is in the library.
 
 mod cli;
 

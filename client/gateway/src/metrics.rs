@@ -1,4 +1,4 @@
-//! What the gateway counts. No label holds an address, a link or a mail.
+//! The gateway's metrics. No label contains an address, a link or a mail.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -19,9 +19,7 @@ pub(crate) const TASKS: [&str; 7] = ["deliver", "post", "remind", "follow", "wit
 pub enum PickupEvent {
     /// Looked at who writes.
     Seen,
-    /// Accepted.
     Accepted,
-    /// Declined.
     Refused,
 }
 

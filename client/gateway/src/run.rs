@@ -1,11 +1,12 @@
-//! Starts the parts that the configuration names, and ends them in order.
+//! Starts the configured components, and shuts them down in order.
 //!
 //! # Guarantees
 //!
-//! - All ports are bound before anybody is told that the gateway is ready; one that is taken is named as it stands in the configuration.
-//! - Whoever ends the gateway ends all of its parts: each finishes what it has begun, for `GRACE` at most. What is not done then is still a
-//!   task in the database.
-//! - A part that ends by itself ends the gateway, with its name.
+//! - All ports are bound before the gateway reports that it is ready. A port that is in use is reported by its
+//!   configuration key.
+//! - Shutdown stops all components: each finishes its current work, for `GRACE` at most. Unfinished work remains a task
+//!   in the database.
+//! - A component that stops unexpectedly stops the gateway, with an error that names it.
 
 use std::fs;
 use std::net::SocketAddr;

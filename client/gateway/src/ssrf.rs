@@ -1,7 +1,8 @@
-//! What lies outside the provider's network. Customers and strangers name the places that the gateway calls, and it stands inside: without a
-//! guard they could have it call what only that network reaches.
+//! Protection against server-side request forgery (SSRF). Customers and outsiders supply URLs that the gateway calls,
+//! and could otherwise make it reach the provider's internal network.
 //!
-//! The guard is where a name is resolved for the very connection, so the name can't lead elsewhere afterwards ([`PublicAddresses`]).
+//! The check is part of the DNS resolution for the connection itself, which prevents DNS rebinding
+//! ([`PublicAddresses`]).
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -27,7 +28,8 @@ impl Resolve for PublicAddresses {
     }
 }
 
-/// Whether this is the address of a single machine on the internet, by IANA's registries of special addresses (RFC 6890).
+/// Whether this is the address of a single machine on the internet, by IANA's registries of special addresses (RFC
+/// 6890).
 pub(crate) fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_public_v4(address),

@@ -1,9 +1,11 @@
-//! Secrets, subjects and files: encrypted with age, to this gateway's key and to those with which the provider recovers them.
+//! Encryption at rest: secrets, subjects and files are encrypted with age, to this gateway's key and to the provider's
+//! recovery keys.
 //!
-//! What is encrypted is an ordinary age file: `age --decrypt -i RECOVERY-KEY` opens it without this program.
+//! What is encrypted is an ordinary age file: `age --decrypt -i RECOVERY-KEY` decrypts it without this program.
 //!
-//! The file with the keys is `age-keygen`'s: one identity a line. Secrets are encrypted for the first, and opened with any of them. So a
-//! key is changed by putting a new one first, and a lost one is replaced by adding a recovery key: nothing has to be encrypted again.
+//! The file with the keys is `age-keygen`'s: one identity a line. Secrets are encrypted for the first, and decrypted
+//! with any of them. So a key is rotated by putting a new one first, and a lost one is replaced by adding a recovery
+//! key: nothing has to be encrypted again.
 
 use std::io::{self, BufRead, Read, Write};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A provider's or customer's identity on certificates: name, logo, color, contacts and time zone.
+//! A provider's or customer's branding on certificates: name, logo, color, contacts and time zone.
 
 use std::fmt;
 use std::sync::Arc;

@@ -202,7 +202,7 @@ fn trust_and_nro(posting: &[u8]) -> Option<(Trust, &[u8])> {
     Some((trust, reader.bytes().ok()?))
 }
 
-/// The authority that certified whoever signed `envelope` for `address`.
+/// The CA that certified whoever signed `envelope` for `address`.
 fn authority<P: Payload<Signer = Chain>>(envelope: &[u8], address: &str) -> Option<String> {
     let signed = Signed::<P>::parse(envelope).ok()?;
     let own = Chain::parse(signed.signer().certificates().iter().take(1).cloned().collect()).ok()?;

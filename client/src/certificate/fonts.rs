@@ -49,8 +49,9 @@ impl Weight {
         units * size / f32::from(self.metrics.units_per_em())
     }
 
-    /// `text` in lines no wider than `width`, of which at most `most` are given: what is left out is marked with `…`. Words that are
-    /// too long, as addresses and ids may be, are broken where the line ends. A line that ends with its word has a space behind it.
+    /// `text` in lines no wider than `width`, of which at most `most` are given: what is left out is marked with `…`.
+    /// Words that are too long, as addresses and ids may be, are broken where the line ends. A line that ends with its
+    /// word has a space behind it.
     pub(super) fn wrap(&self, text: &str, size: f32, width: f32, most: usize) -> Vec<String> {
         let (mut lines, mut line) = (Vec::new(), String::new());
         for word in self.shown(text).split_whitespace() {

@@ -1,4 +1,4 @@
-//! Where everything stands. A little too much for one page is set smaller; more flows onto further pages.
+//! Page layout. Content that slightly exceeds one page is set smaller; more flows onto further pages.
 
 use std::ops::Range;
 

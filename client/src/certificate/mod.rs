@@ -1,28 +1,29 @@
-//! `certificate.pdf`: a proof that people can read, with the proof for machines inside.
+//! `certificate.pdf`: the delivery certificate, a human-readable summary of a proof with the proof embedded.
 //!
 //! # Specification
 //!
 //! PDF/A-3a (ISO 19005-3): one or more pages in a reader's language, and embedded files, which `pdfdetach` and most
-//! viewers take out as they went in:
+//! viewers extract unchanged:
 //!
 //! | file | relationship | what it is |
 //! |---|---|---|
 //! | `proof.cbor` | Data | the [`Proof`] that the page sums up; in a certificate of posting, the [`PostingProof`] |
-//! | `posting.cbor` | Data | the [`PostingProof`] beside a [`Proof`], after the bytes [`SELF_DESCRIBED`] |
+//! | `posting.cbor` | Data | the [`PostingProof`] that accompanies a [`Proof`], after the bytes [`SELF_DESCRIBED`] |
 //! | `message.fairpost` | Supplement | the sealed part of the mail |
 //! | `message.opening` | Supplement | the [opening] of the mail's commitment |
 //!
-//! [`read()`] takes them out again, also where a viewer has saved the PDF again, or where it lies in a mail. It knows
-//! them by how they begin, whatever they are called by then.
+//! [`read()`] extracts them, also where a viewer has saved the PDF again, or where it is attached to a mail. It
+//! recognizes them by their first bytes, whatever they are called by then.
 //!
 //! # Guarantees
 //!
-//! - The page says what the judge found in the proofs, and sets the provider's statements apart. It shows nothing of
+//! - The page says what the verifier found in the proofs, and sets the provider's statements apart. It shows nothing of
 //!   the content without [`Certificate::describe_mail`] or [`Certificate::subject`] (test
 //!   `the_page_says_what_was_proved`).
 //! - A recipient's copy has nothing of a mail that was not released (test `recipient_copy_hides_unreleased_content`).
 //! - Whoever reads a certificate trusts the embedded evidence alone ([`read()`] gives nothing else).
-//! - No text breaks the page or its conformity, whatever its length and characters (test `any_subject_fits_on_the_page`).
+//! - No text breaks the page or its conformity, whatever its length and characters (test
+//!   `any_subject_fits_on_the_page`).
 //! - The same inputs make the same bytes (test `the_same_proof_makes_the_same_file`).
 
 mod brand;
@@ -65,7 +66,7 @@ pub const SELF_DESCRIBED: &[u8] = b"\xD9\xD9\xF7";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The proof does not hold, or the mail is not the one that it is about.
+    /// The proof does not verify, or the mail is not the one that it is about.
     #[error(transparent)]
     Proof(#[from] verify::Error),
     /// It is the recipient's proof of the sender's fraud.
@@ -277,8 +278,8 @@ impl<'c> Certificate<'c> {
     }
 
     /// The same with `sealed` inside, the sealed part of the mail from its first byte on
-    /// ([`SealedMail::part`](crate::SealedMail::part)). **Whoever has this file can then read the mail**, if it was released and the
-    /// proof discloses its lock. Takes a few times the mail's length in memory.
+    /// ([`SealedMail::part`](crate::SealedMail::part)). **Whoever has this file can then read the mail**, if it was
+    /// released and the proof discloses its lock. Takes a few times the mail's length in memory.
     ///
     /// # Errors
     ///

@@ -1,7 +1,7 @@
-//! Takes the embedded evidence out of a certificate again.
+//! Extracts the embedded evidence from a delivery certificate.
 //!
-//! The PDF is read by `lopdf`. What is embedded in it is known by its first bytes, since viewers rename, compress and move files when they
-//! save.
+//! The PDF is read by `lopdf`. What is embedded in it is recognized by its first bytes, since viewers rename, compress
+//! and move files when they save.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -215,8 +215,8 @@ fn embedded_files(document: &Document) -> Vec<Option<&Stream>> {
     ids.into_iter().map(stream).collect()
 }
 
-/// Adds the files that are named in `object`: a file specification has them under `EF` (ISO 32000-1 §7.11.3). Objects that it refers to
-/// are looked at by themselves.
+/// Adds the files that are named in `object`: a file specification has them under `EF` (ISO 32000-1 §7.11.3). Objects
+/// that it refers to are looked at by themselves.
 fn find_files(document: &Document, object: &Object, ids: &mut BTreeSet<ObjectId>) {
     let within = |dictionary: &Dictionary, ids: &mut BTreeSet<ObjectId>| {
         if let Ok(files) = dictionary.get_deref(b"EF", document).and_then(Object::as_dict) {

@@ -1,4 +1,4 @@
-//! From the laid-out pages and the embedded files to a PDF.
+//! Writes the PDF from the laid-out pages and the embedded files.
 
 use std::num::NonZeroU16;
 

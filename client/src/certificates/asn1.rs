@@ -1,7 +1,7 @@
-//! Just enough of ASN.1 to tell what a file holds, and which certificate issued which. Whether a certificate is a good one
-//! is for [`fairpost_proto::chain`] to say.
+//! Just enough of ASN.1 to tell what a file contains, and which certificate issued which. Whether a certificate is
+//! valid is for [`fairpost_proto::chain`] to say.
 //!
-//! BER is read as well as DER: many authorities write PKCS #7 in values whose length is not stated (X.690 §8.1.3.6).
+//! BER is read as well as DER: many CAs write PKCS #7 with indefinite lengths (X.690 §8.1.3.6).
 
 use std::iter;
 
@@ -114,7 +114,7 @@ fn extension<'a>(der: &'a [u8], oid: &[u8]) -> Option<Element<'a>> {
     elements(found.elements().last()?.content).next()
 }
 
-/// A name as it compares: authorities write the attributes of a SET in any order.
+/// A name as it compares: CAs write the attributes of a SET in any order.
 fn name(name: Element<'_>) -> Vec<u8> {
     let mut comparable = Vec::with_capacity(name.whole.len());
     for set in name.elements() {

@@ -1,4 +1,4 @@
-//! What a saved file holds, told by its bytes: what it is called is often wrong.
+//! Detects what a saved file contains from its bytes, because its name is often misleading.
 
 use asn1_rs::Tag;
 
@@ -127,8 +127,8 @@ fn kind(value: Element<'_>) -> Option<Content> {
     }
 }
 
-/// Of what has a signature below it: a certificate has six fields at least, a request four at most, and a list of revoked
-/// certificates a time among them.
+/// Of what has a signature below it: a certificate has six fields at least, a request four at most, and a list of
+/// revoked certificates a time among them.
 fn signed_kind(signed: Element<'_>) -> Content {
     let fields: Vec<Element<'_>> = signed.elements().take(6).collect();
     if fields.iter().any(|field| field.is(Tag::UtcTime) || field.is(Tag::GeneralizedTime)) {

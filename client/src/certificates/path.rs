@@ -1,16 +1,17 @@
-//! From a person's certificate up to the authorities that a cluster may name.
+//! Builds the chain from a person's certificate up to the CAs that a cluster may trust.
 //!
 //! # Specification
 //!
-//! Of all certificates at hand those are taken that lead upwards from the person's, whatever order they came in. Each link is
-//! judged as clusters judge it: the certificate above is taken for a trust anchor, and what is below must hold under it. So a
-//! damaged certificate is found out wherever its issuer's is at hand.
+//! Of all given certificates, in any order, those are selected that lead upwards from the person's. Each link is
+//! validated as clusters validate it: the certificate above is treated as a trust anchor, and what is below must verify
+//! under it. So a damaged certificate is detected whenever its issuer's is available.
 //!
-//! An authority that signed itself is left out: whoever trusts it has it, and above an anchor it would spoil the chain.
+//! A self-signed root is left out: whoever trusts it has it, and above an anchor it would spoil the chain.
 //!
 //! # Guarantees
 //!
-//! However many certificates of one name there are, a bounded number of them is tried ([`MAX_VISITS`], [`MAX_NAMESAKES`]).
+//! However many certificates of one name there are, a bounded number of them is tried ([`MAX_VISITS`],
+//! [`MAX_NAMESAKES`]).
 
 use fairpost_proto::chain::{self, Anchor, Chain};
 use fairpost_proto::ids::Timestamp;
@@ -20,7 +21,7 @@ use super::asn1::Certificate;
 
 /// So many beginnings of a path are looked at.
 const MAX_VISITS: usize = 32;
-/// So many authorities of one name are tried for one certificate.
+/// So many CAs of one name are tried for one certificate.
 const MAX_NAMESAKES: usize = 16;
 
 /// For whom, when and for which cluster a path must hold.
@@ -28,7 +29,7 @@ const MAX_NAMESAKES: usize = 16;
 pub(crate) struct Purpose<'p> {
     pub(crate) address: &'p str,
     pub(crate) at: Timestamp,
-    /// The authorities of the cluster that is to believe it; none where no cluster is asked for.
+    /// The CAs of the cluster that is to trust it; none where no cluster is asked for.
     pub(crate) anchors: Option<&'p [Anchor]>,
 }
 
@@ -47,7 +48,7 @@ pub(crate) enum Failure {
     Certificate(chain::Error),
     /// The issuer's certificate is at hand, and the one below does not hold under it.
     Link { issuer: String, problem: chain::Error },
-    /// The certificates hold, and no authority of the cluster vouches for them.
+    /// The certificates hold, and no CA of the cluster certifies them.
     NotBelieved { problem: chain::Error },
 }
 
@@ -77,7 +78,7 @@ struct Search<'s> {
     unvisited: Vec<Vec<Certificate<'s>>>,
     /// The best path that holds as far as it goes.
     longest: Option<Path>,
-    /// The longest one that the cluster believes.
+    /// The longest one that the cluster trusts.
     believed: Option<Path>,
     failure: Option<Failure>,
 }
@@ -159,8 +160,8 @@ impl<'s> Search<'s> {
     }
 }
 
-/// Whether a certificate that is not as it was issued gives this error under its issuer's: a signature does not hold, or a name is
-/// another one.
+/// Whether a certificate that is not as it was issued gives this error under its issuer's: a signature does not verify,
+/// or a name is another one.
 pub(crate) const fn is_damage(problem: &chain::Error) -> bool {
     matches!(problem, chain::Error::Path { .. } | chain::Error::NoAnchor { .. }) && !problem.is_forbidden()
 }
@@ -174,8 +175,8 @@ pub(crate) fn issuer(chain: &Chain, address: &str, at: Timestamp) -> Result<Stri
     }
 }
 
-/// The authority of the cluster whose key the last certificate names as its issuer's, though its signature does not hold. Of another
-/// authority of the same name nothing can be said: authorities for development often have one.
+/// The CA of the cluster whose key the last certificate names as its issuer's, though its signature does not verify. Of
+/// another CA of the same name nothing can be said: CAs for development often have one.
 fn damaged_below(chain: &Chain, anchors: &[Anchor]) -> Option<String> {
     let last = Certificate::parse(chain.certificates().last()?)?;
     let issuer = anchors.iter().find(|anchor| {

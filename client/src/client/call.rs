@@ -1,4 +1,5 @@
-//! Asking nodes, by the schedule, until one gives an answer that proves itself, or their shares make one ([`ShareCollector`]).
+//! Sends one call to servers, following the schedule, until a response verifies or their signature shares combine into
+//! one ([`ShareCollector`]).
 
 use std::error::Error as _;
 use std::mem;
@@ -31,19 +32,19 @@ use super::{Client, FRESH, collect_shares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// How long a node that failed is left alone first; then twice as long each time.
+/// How long a server that failed is left alone first; then twice as long each time.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// The longest.
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The shortest hedge delay.
 const FLOOR: Duration = Duration::from_millis(50);
-/// The longest that a node can tell to leave it alone.
+/// The longest that a server can tell to leave it alone.
 const LONGEST_TOLD: Duration = Duration::from_secs(60);
 /// When a call looks again whether it may do what an overload keeps it from.
 const THROTTLED: Duration = Duration::from_millis(500);
-/// How many characters of a node's own words are shown.
+/// How many characters of a server's own words are shown.
 const WORDS: usize = 200;
-/// How long a silent node may take to say that it is there at all.
+/// How long a silent server may take to say that it is there at all.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 
 /// One method of the service.
@@ -62,17 +63,17 @@ struct Question<'q, R> {
 
 /// What happened first.
 enum Happened<R> {
-    /// The node at this place, asked then, answered or was silent for so long.
+    /// The server at this place, asked then, answered or was silent for so long.
     Answer(usize, Instant, Result<Result<Response<R>, Status>, Duration>),
-    /// The node at this place, asked for its share, gave this.
+    /// The server at this place, asked for its share, gave this.
     Share(usize, collect_shares::ShareResponse),
     /// It is time for something.
     Time,
 }
 
 impl Client {
-    /// Asks the newest members until one gives an answer that `judge` finds proven, their shares make one, or enough say undecided
-    /// (none). All that is under way lives in the future: when it is dropped, nothing goes on.
+    /// Asks the newest members until one gives an answer that `judge` finds proven, their shares make one, or enough
+    /// say undecided (none). All that is in progress lives in the future: when it is dropped, nothing continues.
     pub(super) async fn ask<R: FromShares, T>(
         &self,
         method: Method,
@@ -240,7 +241,8 @@ impl Client {
         }
     }
 
-    /// The node to ask now, if any. Unless the call `is_hasty`, no hedged request goes where it would add to an overload.
+    /// The server to ask now, if any. Unless the call `is_hasty`, no hedged request goes where it would add to an
+    /// overload.
     fn pick(&self, schedule: &mut Schedule, is_hasty: bool, now: Instant) -> Option<usize> {
         let mut order = self.roster.order();
         if is_hasty || schedule.under_way().next().is_none() {
@@ -255,15 +257,15 @@ impl Client {
         picked
     }
 
-    /// How long a node may take before the next one is asked as well. One at a time, and more when it takes long: as many
-    /// as can be compromised, and one.
+    /// How long a server may take before the next one is asked as well. One at a time, and more when it takes long: as
+    /// many as can be compromised, and one.
     fn hedge(&self, method: Method) -> Duration {
         let most = self.options.attempt / 2;
         self.options.hedge.unwrap_or_else(|| self.roster.usual(method).clamp(FLOOR.min(most), most))
     }
 
-    /// How long it is until a receipt's deadline is near: from then on it goes to all nodes at once, since each that has
-    /// seen it in time is a witness that it was.
+    /// How long it is until a receipt's deadline is near: from then on it goes to all servers at once, since each that
+    /// has seen it in time is a witness that it was.
     fn calm(&self, mail: &SealedMail) -> Duration {
         let parameters = self.trust.view().parameters();
         let near = parameters.skew.millis() * 2 + parameters.grace.millis();
@@ -271,7 +273,7 @@ impl Client {
         Duration::from_millis(left.saturating_sub(near))
     }
 
-    /// What to send: signed anew for each attempt, since a request is good for five minutes and one use.
+    /// What to send: signed again for each attempt, since a request is good for five minutes and one use.
     pub(super) fn request(
         &self,
         method: Method,
@@ -302,8 +304,8 @@ impl Client {
         Ok(request)
     }
 
-    /// The error when time has run out. A node that works without a quorum is as silent as one that hangs: so those
-    /// that were silent are asked for a sign of life.
+    /// The error when time has run out. A server that works without a quorum is as silent as one that hangs: so those
+    /// that were silent are asked for a heartbeat.
     pub(super) async fn give_up(&self, mut tally: ResponseTally) -> Error {
         let silent = tally.silent();
         let alive = silent.iter().filter_map(|place| self.roster.nodes.get(*place)).map(is_alive);
@@ -358,12 +360,13 @@ pub(super) fn interpret(status: &Status) -> UnprovenResponse {
     }
 }
 
-/// What a node says, as it may be shown: nothing that steers a terminal, and not much.
+/// What a server says, as it may be shown: nothing that steers a terminal, and not much.
 fn plain(said: &str) -> String {
     said.chars().filter(|char| !char.is_control()).take(WORDS).collect()
 }
 
-/// How long a node told to wait before it is asked again: not so long that a clock can't count it, and zero if it told nothing.
+/// How long a server told to wait before it is asked again: not so long that a clock can't count it, and zero if it
+/// told nothing.
 pub fn retry_delay(status: &Status) -> Duration {
     // Numbers below zero, and only they, take ten bytes on the wire. At the least of them prost-types panics.
     let below_zero = |bytes: &[u8]| matches!(bytes, [more @ .., 1] if more.iter().all(|byte| *byte >= 0x80));

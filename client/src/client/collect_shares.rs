@@ -1,16 +1,17 @@
-//! Asking all nodes for their shares, beside a call that does not come to its end.
+//! Collects signature shares from all servers, in parallel with a call that is not completing.
 //!
 //! # Specification
 //!
-//! A call that goes well asks for no share. When no node has given a proven answer within twice the hedge delay, or one
-//! has lied, was silent or could not get on, all nodes are asked for their shares at once, each for at most
-//! [`Options::attempt`](super::Options::attempt). Who gives none, since it knows no verdict yet or does not get on, is asked
-//! again after pauses, as long as the call lasts. Beside a watch, which may last for days, it begins later and the pauses are
-//! long ([`ShareBackoff`]), until a share shows that `q` members hold a certificate. `q` shares make the token ([`Shares`]); whichever comes first ends the call, an
-//! answer to it or the token.
+//! A call that goes well asks for no share. When no server has given a verified answer within twice the hedge delay, or
+//! one gave an invalid answer, timed out or made no progress, all servers are asked for their shares at once, each for
+//! at most [`Options::attempt`](super::Options::attempt). A server that gives none, because it knows no verdict yet or
+//! makes no progress, is retried with backoff as long as the call lasts. For a watch, which may last for days,
+//! collection begins later and the backoff is long ([`ShareBackoff`]), until a share shows that `q` members have a
+//! quorum certificate. `q` shares make the token ([`Shares`]). The call ends with its own answer or with the token,
+//! whichever comes first.
 //!
-//! Who gave something that does not hold is marked as a liar, and not asked again for this token. Who has lied before is asked
-//! later than the others.
+//! A server that sends something invalid is marked as Byzantine, and not asked again for this token. A server that was
+//! marked before is asked later than the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,10 +34,10 @@ use super::tally::UnprovenResponse;
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// What came of asking a node: its share, its refusal, or nothing for so long.
+/// What came of asking a server: its share, its refusal, or nothing for so long.
 pub(super) type ShareResponse = Result<Result<ShareParts, Status>, Duration>;
 
-/// How long a node that knows no verdict is left alone, beside a watch.
+/// How long a server that knows no verdict is left alone, beside a watch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ShareBackoff(pub(super) Duration);
 
@@ -57,7 +58,7 @@ pub(super) struct ShareCollector<'c> {
     mail: &'c SealedMail,
     /// When it begins.
     due: Instant,
-    /// Beside a watch: how long nodes are left alone as long as nobody has given a share.
+    /// Beside a watch: how long servers are left alone as long as nobody has given a share.
     rest: Option<ShareBackoff>,
     /// Who is asked when, once it has begun.
     schedule: Option<Schedule>,
@@ -83,7 +84,7 @@ impl<'c> ShareCollector<'c> {
         }
     }
 
-    /// Leaves each node alone for this long, as long as nobody has given a share.
+    /// Leaves each server alone for this long, as long as nobody has given a share.
     pub(super) fn resting(self, rest: ShareBackoff) -> Self {
         Self { rest: Some(rest), ..self }
     }
@@ -136,7 +137,7 @@ impl<'c> ShareCollector<'c> {
         self.under_way.clear();
     }
 
-    /// Takes what a node gave; the token, and what it rests on, if that makes it.
+    /// Takes what a server gave; the token, and what it rests on, if that makes it.
     pub(super) fn take(&mut self, place: usize, given: ShareResponse) -> Option<CombinedToken> {
         let said = match given {
             Ok(Ok(parts)) => {
@@ -173,7 +174,7 @@ impl<'c> ShareCollector<'c> {
         None
     }
 
-    /// Asks this node again, after a pause or when it told to.
+    /// Asks this server again, after a pause or when it told to.
     fn again(&mut self, place: usize, told: Duration) {
         let rest = self.rest.filter(|_| self.shares.found() == 0);
         if let Some(schedule) = &mut self.schedule {
@@ -188,7 +189,8 @@ impl<'c> ShareCollector<'c> {
         self.refusals.insert(place, (Fault::Lied, format!("its signature share does not verify: {lie}")));
     }
 
-    /// The error when time has run out; none if nobody gave a share that may be right: then the call's own error says more.
+    /// The error when time has run out; none if nobody gave a share that may be right: then the call's own error says
+    /// more.
     pub(super) fn too_few(self) -> Option<Error> {
         let (needed, found) = (self.shares.needed(), self.shares.found());
         let name = |place: usize| self.client.roster.nodes.get(place).map(|node| node.name.clone());
@@ -200,7 +202,7 @@ impl<'c> ShareCollector<'c> {
     }
 }
 
-/// All nodes at once, but those that have lied before: without them first.
+/// All servers at once, but those that have lied before: without them first.
 fn all_but_liars(client: &Client, refusals: &mut BTreeMap<usize, (Fault, String)>, now: Instant) -> Schedule {
     let nodes = client.roster.nodes.len();
     let mut schedule = Schedule::new(nodes, nodes, Duration::ZERO, now);

@@ -19,27 +19,27 @@ use crate::identity::{self, Identity};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No node could be reached. Asking again is safe.
+    /// No server could be reached. Asking again is safe.
     #[error("no server could be reached: {}", listed(.failures))]
     NotReached {
-        /// The last failure of each node.
+        /// The last failure of each server.
         failures: Vec<Failure>,
     },
-    /// Nodes were reached, and together they are no quorum just now. What was asked may still happen; asking again
-    /// is safe.
+    /// Servers were reached, and together they are no quorum just now. What was asked may still happen; asking again is
+    /// safe.
     #[error("the cluster has no quorum just now: {}", listed(.failures))]
     NoQuorum {
-        /// The last failure of each node.
+        /// The last failure of each server.
         failures: Vec<Failure>,
     },
-    /// Nodes answered, and no answer proved itself.
+    /// Servers answered, and no answer proved itself.
     #[error("no answer could be verified: {}", listed(.failures))]
     NotBelieved {
-        /// The last failure of each node.
+        /// The last failure of each server.
         failures: Vec<Failure>,
     },
-    /// Nodes say that there is no verdict, and they are so few that those who hold it can all be among the others. Asking
-    /// again is safe.
+    /// Servers say that there is no verdict, and they are so few that those who hold it can all be among the others.
+    /// Asking again is safe.
     #[error(
         "it is not known whether there is a verdict: {needed} servers must confirm that there is none, and only \
          {found} did: {}",
@@ -50,11 +50,11 @@ pub enum Error {
         needed: usize,
         /// How many do.
         found: usize,
-        /// The last word of each node.
+        /// The last word of each server.
         failures: Vec<Failure>,
     },
-    /// There is a verdict that a quorum has certified, and too few nodes gave their shares of its token just now. Asking
-    /// again is safe.
+    /// There is a verdict that a quorum has certified, and too few servers gave their shares of its token just now.
+    /// Asking again is safe.
     #[error("the token requires {needed} signature shares, and only {found} arrived: {}", listed(.failures))]
     TooFewShares {
         /// How many make the token.
@@ -81,7 +81,7 @@ pub enum Error {
         /// Digest of the NRO that was recorded.
         found: Digest,
     },
-    /// The sender locked something else than it signed. Whoever has the proof and the sealed mail can show it.
+    /// The sender locked something other than what it signed. Whoever has the proof and the sealed mail can show it.
     #[error("{0}")]
     Fraud(Box<Fraud>),
     /// The identity is not the party that may do this.
@@ -109,7 +109,8 @@ pub enum Error {
         /// The cluster in the terms.
         found: ClusterId,
     },
-    /// By this machine's clock the mail was sealed in the future: that clock is wrong, or the sender's was. Nothing was signed.
+    /// By this machine's clock the mail was sealed in the future: that clock is wrong, or the sender's was. Nothing was
+    /// signed.
     #[error(
         "the mail says that it was sealed at {created}, and this machine's clock says {now}: one of the two is \
          wrong. Check this machine's clock first. If it is right, try again later, or have the sender set its \
@@ -134,7 +135,7 @@ pub enum Error {
     /// A member's address in the view is none.
     #[error("the address of server {node}: {source}")]
     Address {
-        /// The node.
+        /// The server.
         node: String,
         /// What is wrong.
         source: TargetError,
@@ -142,12 +143,13 @@ pub enum Error {
     /// TLS can't be set up.
     #[error("TLS for server {node}: {problem}")]
     Tls {
-        /// The node.
+        /// The server.
         node: String,
         /// What is wrong.
         problem: String,
     },
-    /// Spooling failed, or the mail to open was kept without its sealed part. If the receipt was recorded before, it says so: then call again once there is room.
+    /// Spooling failed, or the mail to open was kept without its sealed part. If the receipt was recorded before, it
+    /// says so: then call again once there is room.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -164,7 +166,7 @@ impl From<evidence::Error> for Error {
 }
 
 impl Error {
-    /// What more nodes say to `identity` than may be compromised, about a mail with these terms.
+    /// What more servers say to `identity` than may be compromised, about a mail with these terms.
     pub(super) fn rejected(code: Code, reason: Reason, identity: &Identity, terms: &Terms) -> Self {
         let now = crate::now();
         let ended = identity.chain().ok().map(Chain::not_after).filter(|end| *end < now);
@@ -178,8 +180,8 @@ impl Error {
         Self::Rejected(Rejection { code, reason, message })
     }
 
-    /// Whether the same call can succeed later, with nothing changed on this side. Asking again is always safe; whether it
-    /// helps, this says.
+    /// Whether the same call can succeed later without any change by the caller. Retrying is always safe; this says
+    /// whether it can help.
     pub const fn is_retryable(&self) -> bool {
         match self {
             Self::NotReached { .. }
@@ -194,8 +196,8 @@ impl Error {
         }
     }
 
-    /// Whether what was signed for this call may have come to a node, although there is no verdict: then it may still count. It has
-    /// not where no connection came about.
+    /// Whether the signed request may have reached a server, although there is no verdict: then it may still take
+    /// effect. False if no connection was established.
     pub fn may_have_arrived(&self) -> bool {
         match self {
             Self::NotReached { failures } => {
@@ -231,10 +233,10 @@ impl fmt::Display for Party {
     }
 }
 
-/// How one node failed.
+/// How one server failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The node's name in the view.
+    /// The server's name in the view.
     pub node: String,
     /// In what way.
     pub fault: Fault,
@@ -242,7 +244,7 @@ pub struct Failure {
     pub message: String,
 }
 
-/// In what way a node failed.
+/// In what way a server failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// There is no connection.
@@ -287,14 +289,14 @@ fn listed(failures: &[Failure]) -> String {
     listed.join("; ")
 }
 
-/// Why the cluster does not do what was asked.
+/// Why the cluster rejected a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     /// The gRPC status code.
     pub code: Code,
     /// The reason for programs: each says what to do.
     pub reason: Reason,
-    /// The reason for people, in this library's words: a single node's may be a liar's.
+    /// The reason for people, in this library's words: a single server's may be a liar's.
     pub message: String,
 }
 

@@ -1,27 +1,31 @@
-//! Asking a cluster about an exchange: from any node, believing none.
+//! The cluster client: sends requests about an exchange to any server, and trusts none of them.
 //!
 //! # Specification
 //!
-//! Nodes are asked one after the other, the one that answered last first, until one gives an answer that proves itself: a
-//! verdict under the cluster's own token, or a proof that convinces the judge ([`fairpost_proto::verify`]). When one has
-//! not answered within [`Options::hedge`], the next is asked as well, and the first proven answer wins: up to one more
-//! than may be compromised at once (`schedule`). A node that is dead, silent, without a quorum or lying costs that
-//! time and nothing else; one that lied is asked last from then on. Those that failed are asked again, after pauses that
-//! grow or after as long as they tell, until [`Options::deadline`]. [`Client::watch`] waits for a verdict (`watch`).
+//! Servers are tried one after the other, starting with the one that answered last, until an answer verifies: a verdict
+//! with the cluster's token, or a proof that passes [`fairpost_proto::verify`]. When a server has not answered within
+//! [`Options::hedge`], a hedged request goes to the next, and the first verified answer wins. At most `f + 1` requests
+//! are in flight at once, where `f` is the number of servers that may be compromised (`schedule`). A server that is
+//! down, unresponsive, without a quorum or Byzantine costs only that delay; one that gave an invalid answer is tried
+//! last from then on. Servers that failed are retried with exponential backoff, or after the delay that they ask for,
+//! until [`Options::deadline`]. [`Client::watch`] waits for a verdict (`watch`).
 //!
-//! Beside that, when no proven answer comes in twice the time after which the next node is asked, or a node is silent, can't
-//! get on or lies, all are asked for their shares, and the token is made here (`collect_shares`, `shares`). Then the nodes get it as well
-//! (`publish_token`). Questions for what stands already go to all nodes at once from then on: one that is left may have the answer.
+//! When no verified answer arrives within twice the hedge delay, or a server times out, makes no progress or gives an
+//! invalid answer, all servers are also asked for their signature shares, and the client combines the token itself
+//! (`collect_shares`, `shares`). It then submits the token to the servers (`publish_token`). From then on, queries for
+//! an existing verdict go to all servers at once, since any surviving one may have the answer.
 //!
-//! A client that nodes turn away as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
+//! A client that servers reject as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
 //! Receipts near their deadline are exempt.
 //!
-//! What does not prove itself is believed by numbers (`tally`): a rejection when more nodes give it than may be
-//! compromised, told in words of our own (`reason`); "undecided" when so many say it that the honest ones who hold what a
-//! token was made of can't all be among the others ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of
-//! `3f + 1`). With fewer it is not known, and an error.
+//! Answers that can't be verified are trusted by count (`tally`). A rejection is trusted when more than `f` servers
+//! give it, and is explained in the SDK's own words (`reason`). "Undecided" is trusted when so many servers say it that
+//! at least one of them would be honest and know of a token if there were one
+//! ([`Quorum::denials`](fairpost_proto::quorum::Quorum::denials), `q` of `3f + 1`). With fewer, the state is unknown,
+//! and the call fails.
 //!
-//! The members are those of the cluster's newest view, whichever of its trust files the client was given (`view_refresh`).
+//! The members are those of the cluster's newest view, whichever of its trust files the client was given
+//! (`view_refresh`).
 //!
 //! # Relies on
 //!
@@ -29,18 +33,18 @@
 //!
 //! # Guarantees
 //!
-//! - Every verdict comes with a token of the cluster's key for this exchange and this verdict (`response::outcome`; test
-//!   `a_node_with_a_wrong_token_is_not_believed`).
-//! - A sender gets what proves a verdict from any one node that has it, whatever others deny (test
-//!   `one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_others_deny`); and either party from `q` nodes that
-//!   hold the certificate, whether or not any of them reaches another (test
+//! - Every verdict comes with a token of the cluster's key for this exchange and this verdict (`response::outcome`;
+//!   test `a_node_with_a_wrong_token_is_not_believed`).
+//! - A sender gets the proof of a verdict from any one server that has it, whatever others deny (test
+//!   `one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_others_deny`). Either party gets it from `q`
+//!   servers that have the quorum certificate, even if they can't reach each other (test
 //!   `a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_shares`).
 //! - Nothing is signed before the mail has been checked ([`Client::redeem`]; test
 //!   `no_receipt_is_signed_for_a_mail_that_does_not_check_out`).
-//! - Every call may be dropped at any moment and made again: an exchange has one verdict, and whoever asks later gets the
-//!   one that stands. A call that was dropped leaves no task and no timer (`tests/cancel.rs`).
-//! - There is one connection to each node, whatever the number of calls and clones (test
-//!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, however many: they take nothing from the
+//! - Every call is cancel-safe and idempotent: an exchange has one verdict, and whoever asks later gets the same one. A
+//!   dropped call leaves no task and no timer (`tests/cancel.rs`).
+//! - There is one connection to each server, whatever the number of calls and clones (test
+//!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).
 
 mod call;
@@ -95,21 +99,22 @@ pub type OpenOutcome = Opening;
 /// The longest time in [`Options`] that counts: any clock can count it.
 const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 
-/// How patient a client is, and where it begins. What is longer than a year counts as a year.
+/// A client's timeouts, and the server that it tries first. Durations are capped at a year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How long one node may take. Connecting to it may take twice as long: the next attempt goes on with that. 5 s.
+    /// The timeout of one attempt at one server. Connecting may take twice as long, and the next attempt reuses that
+    /// connection. The default is 5 s.
     pub attempt: Duration,
-    /// How long a call may take, over all nodes. 30 s.
+    /// The timeout of a whole call, across all servers. The default is 30 s.
     pub deadline: Duration,
-    /// How long a node may take before the next is asked as well; none: three times what answers to the same method
-    /// usually took, at least 50 ms and at most half of `attempt`.
+    /// The delay before a hedged request goes to the next server. `None`: three times the usual latency of the same
+    /// method, at least 50 ms and at most half of `attempt`.
     pub hedge: Option<Duration>,
-    /// Which node to ask first, by its place in the view; none: any.
+    /// The server to try first, by its index in the view. `None`: any.
     pub first: Option<usize>,
-    /// How long a watched node may be silent. Nodes give a sign of life every 10 s. 15 s.
+    /// How long a watched server may be silent. Servers send a keepalive every 10 s. The default is 15 s.
     pub silence: Duration,
-    /// How often other nodes than the watched one are asked. 30 s.
+    /// How often servers other than the watched one are polled. The default is 30 s.
     pub second_opinion: Duration,
 }
 
@@ -139,20 +144,20 @@ impl Options {
     }
 }
 
-/// The verdict on an exchange, proven.
+/// The verified verdict on an exchange.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The verdict.
     pub verdict: Verdict,
     /// The cluster's token for it. For [`Verdict::Released`] it opens the mail.
     pub token: Token,
-    /// The signed object that it rests on (NRR, withdrawal or refusal), as it came. None for [`Verdict::Expired`], once the cluster
-    /// has dropped it, after the view's retention, and for a recipient if it is for another mail with the same terms. Whether it was
-    /// recorded, only the proof says ([`Client::proof`]): that is what counts for others.
+    /// The signed object that it rests on (NRR, withdrawal or refusal), as it came. None for [`Verdict::Expired`], once
+    /// the cluster has dropped it, after the view's retention, and for a recipient if it is for another mail with the
+    /// same terms. Whether it was recorded, only the proof says ([`Client::proof`]): that is what counts for others.
     pub evidence: Option<Vec<u8>>,
 }
 
-/// What became of opening a mail.
+/// The result of opening a mail.
 #[derive(Debug)]
 pub enum Opening {
     /// It was released, and its content is what the sender signed.
@@ -178,10 +183,11 @@ pub enum Disclosure {
     Acceptance,
 }
 
-/// Asks one cluster, in the name of whoever calls.
+/// A client of one cluster. Each call is made in the name of the identity that it is given.
 ///
-/// It has one connection to each node for calls, and one for watches; each is opened when it is first needed, and again when it is
-/// lost. A clone is cheap, and shares the connections and what is known of the nodes: make one client for each cluster, and clone it.
+/// It has one connection to each server for calls, and one for watches; each is opened on first use, and reopened when
+/// it is lost. Clones are cheap, and share the connections and what is known about the servers: create one client for
+/// each cluster, and clone it.
 #[derive(Clone)]
 pub struct Client {
     trust: Arc<Trust>,
@@ -191,11 +197,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the cluster that `trust` is about. It connects when it is first used. To be called in a Tokio runtime.
+    /// Creates a client of the cluster that `trust` describes. It connects when it is first used. Call this within a
+    /// Tokio runtime.
     ///
     /// # Errors
     ///
-    /// [`Error::Address`] if the view has an address that is none.
+    /// [`Error::Address`] if the view has an invalid address.
     pub fn new(trust: Trust, options: Options) -> Result<Self, Error> {
         let options = options.bounded();
         let roster = Arc::new(NodeList::new(trust.view(), options)?);
@@ -209,29 +216,31 @@ impl Client {
         &self.trust
     }
 
-    /// The recipient accepts: signs the receipt and hands it in. For [`Verdict::Released`] the token in the answer opens
-    /// the mail ([`SealedMail::unlock`]). A verdict that stands already is an answer, not an error.
+    /// The recipient accepts: signs the receipt and submits it. For [`Verdict::Released`] the token in the answer opens
+    /// the mail ([`SealedMail::unlock`]). An existing verdict is a result, not an error.
     ///
-    /// **When dropped:** the receipt may have been handed in, and the mail be released. Call again to get the verdict.
+    /// **When dropped:** the receipt may have been submitted, and the mail be released. Call again to get the verdict.
     ///
     /// # Errors
     ///
-    /// Any [`Error`] but [`Error::Undecided`] and [`Error::Fraud`]. Those about the mail come before anything is signed.
+    /// Any [`Error`] but [`Error::Undecided`] and [`Error::Fraud`]. Errors about the mail are returned before anything
+    /// is signed.
     pub async fn redeem(&self, identity: &Identity, mail: &SealedMail) -> Result<Outcome, Error> {
         self.check_for_receipt(identity, mail).await?;
         let receipt = identity.sign(Nrr(Answer::to(mail.nro())))?;
         self.submit(Method::Redeem, identity, mail, receipt.bytes().to_vec()).await
     }
 
-    /// [`Client::redeem`], and opens the mail if it is released. Decrypting a long mail takes its time on the calling
-    /// task; where that matters, redeem, and unlock elsewhere.
+    /// [`Client::redeem`], and opens the mail if it is released. Decrypting a large mail blocks the calling task; where
+    /// that matters, redeem, and unlock elsewhere.
     ///
-    /// **When dropped:** as [`Client::redeem`]. Nothing of the mail has been handed over; call again, and it is.
+    /// **When dropped:** as [`Client::redeem`]. Nothing of the mail has been returned; call again to get it.
     ///
     /// # Errors
     ///
-    /// Those of [`Client::redeem`], and [`Error::Fraud`] if the sender locked something else than it signed. [`Error::Io`] may
-    /// come after the receipt was recorded, and then says so: call again once there is room for the mail.
+    /// Those of [`Client::redeem`], and [`Error::Fraud`] if the sender locked something other than what it signed.
+    /// [`Error::Io`] may come after the receipt was recorded, and then says so: call again once there is disk space for
+    /// the mail.
     pub async fn open(&self, identity: &Identity, mail: &mut SealedMail) -> Result<Opening, Error> {
         let lock = self.check_for_receipt(identity, mail).await?;
         // Nothing is signed for a mail that can't be opened here.
@@ -262,9 +271,9 @@ impl Client {
         }
     }
 
-    /// The recipient declines. Gives the verdict that stands then, which may be another.
+    /// The recipient declines. Returns the final verdict, which differs if the mail was decided earlier.
     ///
-    /// **When dropped:** the refusal may have been handed in. Call again to get the verdict.
+    /// **When dropped:** the refusal may have been submitted. Call again to get the verdict.
     ///
     /// # Errors
     ///
@@ -276,9 +285,9 @@ impl Client {
         self.submit(Method::Refuse, identity, mail, refusal.bytes().to_vec()).await
     }
 
-    /// The sender calls it off. Gives the verdict that stands then, which may be another.
+    /// The sender withdraws the mail. Returns the final verdict, which differs if the mail was decided earlier.
     ///
-    /// **When dropped:** the withdrawal may have been handed in. Call again to get the verdict.
+    /// **When dropped:** the withdrawal may have been submitted. Call again to get the verdict.
     ///
     /// # Errors
     ///
@@ -290,10 +299,10 @@ impl Client {
         self.submit(Method::Withdraw, identity, mail, withdrawal.bytes().to_vec()).await
     }
 
-    /// Either party learns the verdict; none while there is none. Once deadline and grace have passed, asking brings
-    /// about [`Verdict::Expired`].
+    /// Either party learns the verdict; `None` while the mail is undecided. Once deadline and grace have passed, this
+    /// call makes the cluster record [`Verdict::Expired`].
     ///
-    /// **When dropped:** nothing has changed, but that Expired may be on record if it was due.
+    /// **When dropped:** nothing has changed, except that Expired may be on record if it was due.
     ///
     /// # Errors
     ///
@@ -307,14 +316,15 @@ impl Client {
         self.ask(Method::Status, identity, mail, None, call, judge).await
     }
 
-    /// Either party gets the proof of the verdict, whatever it is. The judge has accepted it, all but the opening.
+    /// Either party gets the proof of the verdict, whatever it is. The proof is verified, except for decrypting the
+    /// mail.
     ///
     /// **When dropped:** as [`Client::status`].
     ///
     /// # Errors
     ///
-    /// [`Error::Undecided`], [`Error::OtherNro`], or those of [`Client::status`]. [`Error::Sealed`] if the mail was released, and
-    /// its lock, which is to be disclosed, is bad: [`Disclosure::Acceptance`] needs none.
+    /// [`Error::Undecided`], [`Error::OtherNro`], or those of [`Client::status`]. [`Error::Sealed`] if the mail was
+    /// released, and its lock, which is to be disclosed, is bad: [`Disclosure::Acceptance`] needs none.
     pub async fn proof(
         &self,
         identity: &Identity,
@@ -324,8 +334,8 @@ impl Client {
         Box::pin(self.prove(identity, mail, Claim::Verdict, disclosure)).await
     }
 
-    /// The recipient gets the proof that the sender locked something else than it signed. It convinces together with the
-    /// sealed mail.
+    /// The recipient gets the proof that the sender locked something other than what it signed. It is verified together
+    /// with the sealed mail.
     ///
     /// **When dropped:** as [`Client::status`].
     ///
@@ -390,7 +400,7 @@ impl Client {
         ResponseTally::new(self.trust.view().quorum())
     }
 
-    /// The node at `place` gave an answer that does not prove itself.
+    /// The server at `place` gave an answer that does not prove itself.
     fn lied(&self, place: usize, lie: &str) {
         let node = self.roster.nodes.get(place).map(|node| node.name.as_str());
         tracing::warn!(node, lie, "a server's answer does not verify");
@@ -437,8 +447,8 @@ impl Client {
     }
 }
 
-/// The lock of a mail that will open for `identity` once it has signed the receipt: it is the recipient, and its copy of the
-/// lock is in order. Who sent the mail is for [`SealedMail::check`] to say.
+/// The lock of a mail that will open for `identity` once it has signed the receipt: it is the recipient, and its copy
+/// of the lock is in order. Who sent the mail is for [`SealedMail::check`] to say.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, and in which order to ask them.
+//! The servers of a cluster, and in which order to ask them.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ const REMEMBERED: usize = 16;
 /// What an answer may take before any has come.
 const UNKNOWN: Duration = Duration::from_millis(500);
 
-/// A node, and channels to it and nobody else.
+/// A server, and channels to it and nobody else.
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) channel: Channel,
@@ -26,14 +26,14 @@ pub(super) struct Node {
     pub(super) watches: Channel,
 }
 
-/// The nodes, in the order of the view.
+/// The servers, in the order of the view.
 pub(super) struct NodeList {
     pub(super) nodes: Vec<Node>,
     record: Mutex<Record>,
     throttle: Mutex<Throttle>,
 }
 
-/// What is remembered of the nodes.
+/// What is remembered of the servers.
 #[derive(Clone, Debug)]
 struct Record {
     first: usize,
@@ -41,7 +41,7 @@ struct Record {
     took: Vec<(Method, VecDeque<Duration>)>,
 }
 
-/// How a node did last; the worst is asked last.
+/// How a server did last; the worst is asked last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Mark {
     Fine,
@@ -88,7 +88,7 @@ impl NodeList {
         self.record().order()
     }
 
-    /// The node at `place` gave an answer that proved itself.
+    /// The server at `place` gave an answer that proved itself.
     pub(super) fn answered(&self, place: usize) {
         let mut record = self.record();
         record.mark(place, Mark::Fine);
@@ -105,17 +105,17 @@ impl NodeList {
         self.record().median(method).map_or(UNKNOWN, |median| median * 3)
     }
 
-    /// The node at `place` did not answer, or could not.
+    /// The server at `place` did not answer, or could not.
     pub(super) fn failed(&self, place: usize) {
         self.record().mark(place, Mark::Failed);
     }
 
-    /// The node at `place` gave an answer that did not prove itself.
+    /// The server at `place` gave an answer that did not prove itself.
     pub(super) fn lied(&self, place: usize) {
         self.record().mark(place, Mark::Lied);
     }
 
-    /// Whether the node at `place` has ever given an answer that did not prove itself.
+    /// Whether the server at `place` has ever given an answer that did not prove itself.
     pub(super) fn has_lied(&self, place: usize) -> bool {
         self.record().marks.get(place) == Some(&Mark::Lied)
     }

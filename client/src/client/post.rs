@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! All members of the newest view are asked at once to confirm that they were shown the sender's statement. Those that
-//! fail are asked again, until a quorum has confirmed it or time is over. That takes no leader, and nodes that don't
-//! reach each other can do it.
+//! fail are retried until a quorum has confirmed it or the deadline passes. This needs no leader, and works even if the
+//! servers can't reach each other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,14 +24,15 @@ use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
 impl Client {
-    /// The sender has it proved that the mail was posted now, whatever becomes of it. For many notices that day counts, and a verdict such as
-    /// Expired does not show that there ever was a mail.
+    /// The sender has it proved that the mail was posted now, whatever becomes of it. For many notices that day counts,
+    /// and a verdict such as Expired does not show that there ever was a mail.
     ///
     /// **When dropped:** nothing was changed. Call again.
     ///
     /// # Errors
     ///
-    /// [`Error::Stranger`] for anybody but the sender; else those of [`Client::status`]. Servers of version 0.1.0 can't confirm it.
+    /// [`Error::Stranger`] for anybody but the sender; else those of [`Client::status`]. Servers of version 0.1.0 can't
+    /// confirm it.
     pub async fn post(&self, identity: &Identity, mail: &SealedMail) -> Result<PostingProof, Error> {
         check_party(identity, mail, Party::Sender)?;
         let end = Instant::now() + self.options.deadline;

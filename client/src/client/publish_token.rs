@@ -1,4 +1,5 @@
-//! Handing in a token that was made here: so that the other party, and whoever asks later, gets it from any one node that is left.
+//! Submits a locally combined token to the servers, so that the other party, and whoever asks later, can get it from
+//! any surviving server.
 
 use std::time::Duration;
 
@@ -11,11 +12,12 @@ use tokio::time::timeout;
 
 use super::{Client, response};
 
-/// How long the nodes may take: whoever asked waits meanwhile. One of them is enough, if it reaches the others.
+/// How long the servers may take: whoever asked waits meanwhile. One of them is enough, if it reaches the others.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 impl Client {
-    /// Hands the token to all nodes. One that can't take it, or knows no such call yet, is let be. What is never polled sends nothing.
+    /// Hands the token to all servers. One that can't take it, or knows no such call yet, is let be. What is never
+    /// polled sends nothing.
     pub(super) fn hand_in(&self, exchange: ExchangeId, state: i32, token: &Token) -> BoxFuture<'static, ()> {
         let verdict = response::verdict(state.try_into().unwrap_or_default());
         let code = verdict.map_or(0, |verdict| u32::from(verdict.code()));

@@ -9,8 +9,8 @@ use fairpost_proto::terms::Terms;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
-    /// The receipt was not recorded in time. Ask for the status after deadline and grace: it counts if enough nodes saw it
-    /// in time (Released), else the exchange is Expired.
+    /// The receipt was not recorded in time. Ask for the status after deadline and grace: it counts if enough servers
+    /// saw it in time (Released), else the exchange is Expired.
     TooLate,
     /// It was asked to expire before deadline and grace were over. Ask again after them.
     TooEarly,
@@ -20,28 +20,29 @@ pub enum Reason {
     Clock,
     /// Who asks is not the party that may, or its certificate is not valid. Use the identity that the mail names.
     Stranger,
-    /// The time between sealing and the deadline is outside of what the cluster allows. The sender must seal anew.
+    /// The time between sealing and the deadline is outside of what the cluster allows. The sender must seal again.
     Lifetime,
     /// The mail or the request is for another cluster. Use the trust file of the cluster that the mail names.
     OtherCluster,
-    /// By the cluster's clock the mail was sealed in the future. Wait, or have the sender set its clock and seal anew.
+    /// By the cluster's clock the mail was sealed in the future. Wait, or have the sender set its clock and seal again.
     CreatedLater,
-    /// A certificate does not hold: expired, revoked, not yet valid, too short for the exchange, or by another
-    /// authority. The one whose it is needs a new one.
+    /// A certificate does not verify: expired, revoked, not yet valid, too short for the exchange, or by another CA.
+    /// The one whose it is needs a new one.
     Certificate,
-    /// Something is not in the form that the protocol prescribes, or a signature does not hold. The mail was damaged on its
-    /// way, or one side is of another version.
+    /// Something is not in the form that the protocol prescribes, or a signature does not verify. The mail was damaged
+    /// on its way, or one side is of another version.
     Malformed,
-    /// What was handed in belongs to another mail or another call. A fault of the program that asked.
+    /// What was submitted belongs to another mail or another call. A fault of the program that asked.
     Foreign,
-    /// Evidence is missing where there must be some, or there where there must be none. A fault of the program that asked.
+    /// Evidence is missing where there must be some, or there where there must be none. A fault of the program that
+    /// asked.
     Presence,
     /// The evidence did not hold any more when it was to be recorded, as when a certificate ends meanwhile.
     Invalid,
-    /// The node has as much to do as it takes on. Ask again, later or elsewhere; the client does so by itself.
+    /// The server has as much to do as it takes on. Ask again, later or elsewhere; the client does so by itself.
     Overloaded,
-    /// The cluster has dropped the evidence of this exchange, as its time to keep it was over. The verdict stands, and only a
-    /// proof that was fetched before can show it.
+    /// The cluster has dropped the evidence of this exchange, as its time to keep it was over. The verdict stands, and
+    /// only a proof that was fetched before can show it.
     EvidenceDropped,
     /// A reason without a variant of its own, as the cluster put it; empty if it gave none. `EPOCH_OVER` is one: the
     /// servers that were to decide the exchange are gone, so the sender must seal the mail again.
@@ -149,7 +150,7 @@ impl Reason {
         }
     }
 
-    /// Whether asking again later can succeed with nothing changed on this side.
+    /// Whether a later retry can succeed without any change by the caller.
     pub const fn is_retryable(&self) -> bool {
         matches!(self, Self::Undecided | Self::TooEarly | Self::CreatedLater | Self::Overloaded)
     }

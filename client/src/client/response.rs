@@ -1,4 +1,4 @@
-//! Whether an answer proves itself. Pure.
+//! Verifies a server's response. No I/O.
 
 use fairpost_api::v1::{self, ProofParts, State};
 use fairpost_proto::chain::Chain;
@@ -120,8 +120,9 @@ pub(super) fn verdict(state: State) -> Result<Verdict, String> {
     }
 }
 
-/// That `bytes` is evidence of its kind, for this exchange, signed by the key that the terms name; gives the digest of the NRO
-/// that it is for. The verdict itself rests on the token; whether the certificate was valid when it was recorded is in the proof.
+/// That `bytes` is evidence of its kind, for this exchange, signed by the key that the terms name; gives the digest of
+/// the NRO that it is for. The verdict itself rests on the token; whether the certificate was valid when it was
+/// recorded is in the proof.
 fn check<P>(bytes: &[u8], expected: ExchangeId, key: Option<KeyId>) -> Result<Digest, String>
 where
     P: Payload<Signer = Chain> + AsRef<Answer>,

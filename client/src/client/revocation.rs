@@ -1,6 +1,6 @@
 //! Asking whether a person's certificate was revoked.
 //!
-//! Answers are not signed. A revocation is trusted when more nodes report it than may be compromised, and its absence
+//! Answers are not signed. A revocation is trusted when more servers report it than may be compromised, and its absence
 //! when a quorum reports none.
 
 use core::fmt;

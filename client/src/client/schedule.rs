@@ -1,14 +1,14 @@
-//! Which node to ask when, within one call. Pure: the caller has the clock.
+//! Which server to ask when, within one call. No I/O: the caller supplies the time.
 //!
-//! At first as many nodes are asked at once as may be compromised, and one more: one of them is honest, and more would only add
-//! load when the cluster is slow for everybody.
+//! At first as many servers are asked at once as may be compromised, and one more: one of them is honest, and more
+//! would only add load when the cluster is slow for everybody.
 //!
 //! # Specification
 //!
-//! A call goes to one node first. When that has not answered within the hedge delay, the next is asked as well, and so on,
-//! up to a number that may be under way at once. Whoever fails makes place for the next immediately, and is asked again
-//! after a pause that doubles, or after as long as it has told: whichever is longer. Others are asked meanwhile, those
-//! first that have been asked the least.
+//! A call goes to one server first. When that has not answered within the hedge delay, the next is asked as well, and
+//! so on, up to a number that may be in progress at once. A server that fails is replaced by the next immediately, and
+//! is retried with exponential backoff or after the delay that it asked for, whichever is longer. Others are asked
+//! meanwhile, those first that have been asked the least.
 
 use std::time::Duration;
 
@@ -16,18 +16,18 @@ use tokio::time::Instant;
 
 use super::call::{FIRST_PAUSE, LONGEST_PAUSE};
 
-/// The nodes as one call sees them.
+/// The servers as one call sees them.
 pub(super) struct Schedule {
     slots: Vec<Slot>,
     most: usize,
     hedge: Duration,
-    /// Until then no further node is asked, unless one fails.
+    /// Until then no further server is asked, unless one fails.
     next: Instant,
 }
 
 #[derive(Clone, Copy)]
 struct Slot {
-    /// Since when it is under way.
+    /// Since when it is in progress.
     busy: Option<Instant>,
     asked: u32,
     ready: Instant,
@@ -35,14 +35,14 @@ struct Slot {
 }
 
 impl Schedule {
-    /// For so many nodes, of which `most` are asked at once, the next one after `hedge`.
+    /// For so many servers, of which `most` are asked at once, the next one after `hedge`.
     pub(super) fn new(nodes: usize, most: usize, hedge: Duration, now: Instant) -> Self {
         let slot = Slot { busy: None, asked: 0, ready: now, pause: FIRST_PAUSE };
         Self { slots: vec![slot; nodes], most: most.max(1), hedge, next: now }
     }
 
-    /// The place of the node to ask now, if one is to be asked; it is under way from then on. `order` has the places in
-    /// the order in which they are preferred.
+    /// The place of the server to ask now, if one is to be asked; it is in progress from then on. `order` has the
+    /// places in the order in which they are preferred.
     pub(super) fn pick(&mut self, order: &[usize], now: Instant) -> Option<usize> {
         if now < self.next || self.under_way().count() >= self.most {
             return None;
@@ -56,7 +56,7 @@ impl Schedule {
         Some(place)
     }
 
-    /// No node is asked before `until`.
+    /// No server is asked before `until`.
     pub(super) fn hold(&mut self, until: Instant) {
         self.next = self.next.max(until);
     }
@@ -66,8 +66,8 @@ impl Schedule {
         (self.most, self.hedge, self.next) = (self.slots.len().max(1), Duration::ZERO, now);
     }
 
-    /// The node at `place` gave no answer that ends the call, and told to wait for `told`. `share` of the pause is taken:
-    /// so that clients do not come back all at once.
+    /// The server at `place` gave no answer that ends the call, and told to wait for `told`. `share` of the pause is
+    /// taken: so that clients do not come back all at once.
     pub(super) fn failed(&mut self, place: usize, now: Instant, told: Duration, share: f64) {
         if let Some(slot) = self.slots.get_mut(place) {
             slot.busy = None;
@@ -77,7 +77,7 @@ impl Schedule {
         self.next = now;
     }
 
-    /// When [`Schedule::pick`] gives a node, if nothing happens before; none if something must.
+    /// When [`Schedule::pick`] gives a server, if nothing happens before; none if something must.
     pub(super) fn wake(&self) -> Option<Instant> {
         if self.under_way().count() >= self.most {
             return None;
@@ -86,17 +86,17 @@ impl Schedule {
         free.map(|slot| slot.ready.max(self.next)).min()
     }
 
-    /// How often the node at `place` has been asked.
+    /// How often the server at `place` has been asked.
     pub(super) fn times(&self, place: usize) -> u32 {
         self.slots.get(place).map_or(0, |slot| slot.asked)
     }
 
-    /// The places that are under way.
+    /// The places that are in progress.
     pub(super) fn under_way(&self) -> impl Iterator<Item = usize> {
         self.slots.iter().enumerate().filter(|(_, slot)| slot.busy.is_some()).map(|(place, _)| place)
     }
 
-    /// The places that have been under way for so long, or longer.
+    /// The places that have been in progress for so long, or longer.
     pub(super) fn under_way_for(&self, long: Duration, now: Instant) -> impl Iterator<Item = usize> {
         let slow = move |slot: &Slot| slot.busy.is_some_and(|since| now.duration_since(since) >= long);
         self.slots.iter().enumerate().filter(move |(_, slot)| slow(slot)).map(|(place, _)| place)

@@ -1,19 +1,19 @@
-//! From the shares that nodes give to a token that verifies. Pure.
+//! Combines the servers' signature shares into a verified token. No I/O.
 //!
 //! # Specification
 //!
-//! What a node gives counts if it holds together: a quorum's certificate for a leaf of this exchange, and the NRO and
-//! the evidence that the leaf names. Shares that rest on the same (verdict, NRO and evidence; rounds may differ) are put together,
-//! and `q` of them are combined without checking each. If the token is wrong, each is checked against its member's public
-//! share in the view; the wrong ones are done without from then on, and their givers named.
+//! A server's response counts if it is consistent: a quorum certificate for a leaf of this exchange, and the NRO and
+//! the evidence that the leaf names. Shares that rest on the same (verdict, NRO and evidence; rounds may differ) are
+//! grouped, and `q` of them are combined without checking each. If the token is wrong, each is checked against its
+//! member's public share in the view; the wrong ones are discarded, and their senders reported.
 //!
 //! Shares are those of the epoch that voted, which may be an earlier one than that of the members who are asked.
 //!
 //! # Guarantees
 //!
-//! - A token that comes out is the cluster's for this exchange and verdict, whatever the nodes gave (test
+//! - A token that comes out is the cluster's for this exchange and verdict, whatever the servers gave (test
 //!   `a_wrong_share_is_done_without_and_its_giver_asked_last_from_then_on`).
-//! - Whoever is named gave what does not hold (same test).
+//! - A server is reported only if it sent something invalid (same test).
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use fairpost_proto::vote::Certificate;
 
 use super::response;
 
-/// An answer that nodes give with a token, and that a token and what it rests on make as well.
+/// An answer that servers give with a token, and that a token and what it rests on make as well.
 pub(super) trait FromShares {
     /// The answer.
     fn of(parts: ShareParts, token: &Token) -> Self;
@@ -83,7 +83,7 @@ impl Shares {
         Self { trust, exchange, sets: Vec::new() }
     }
 
-    /// Takes what the node at `place` gave, once; or says how it lies.
+    /// Takes what the server at `place` gave, once; or says how it lies.
     pub(super) fn take(&mut self, place: usize, given: ShareParts) -> Result<(), String> {
         let (ground, share) = self.check(&given)?;
         let index = self.index(ground, place, &share)?;

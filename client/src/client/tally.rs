@@ -1,4 +1,4 @@
-//! What nodes have said that does not prove itself, and when enough of them have said it. Pure.
+//! Counts the answers that can't be verified, and decides when enough servers agree on one. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use tonic::Code;
 use super::error::{Error, Failure, Fault, Rejection};
 use super::reason::Reason;
 
-/// What a node said.
+/// What a server said.
 #[derive(Clone, Debug)]
 pub(super) enum UnprovenResponse {
     Undecided,
@@ -16,22 +16,22 @@ pub(super) enum UnprovenResponse {
     Failed(Fault, String),
 }
 
-/// What can be believed although it does not prove itself.
+/// What can be trusted although it does not prove itself.
 #[derive(Debug)]
 pub(super) enum AgreedResponse {
     Undecided,
-    /// So far the nodes agree. Their messages may differ, and any one be a liar's.
+    /// So far the servers agree. Their messages may differ, and any one be a liar's.
     Rejected(Code, Reason),
 }
 
-/// The last word of each node.
+/// The last word of each server.
 pub(super) struct ResponseTally {
     /// One more than may be compromised: so many can't all be lying when they reject something.
     enough: usize,
     /// So many that those who hold a verdict, if there is one, can't all be among the others ([`Quorum::denials`]).
     denials: usize,
     said: BTreeMap<usize, UnprovenResponse>,
-    /// The nodes that may have got what was sent.
+    /// The servers that may have got what was sent.
     sent: BTreeSet<usize>,
 }
 
@@ -45,7 +45,7 @@ impl ResponseTally {
         }
     }
 
-    /// Takes down what the node at `place` said; says what can be believed now.
+    /// Takes down what the server at `place` said; says what can be trusted now.
     pub(super) fn hear(&mut self, place: usize, said: UnprovenResponse) -> Option<AgreedResponse> {
         let heard = said.clone();
         self.said.insert(place, said);
@@ -59,18 +59,18 @@ impl ResponseTally {
         }
     }
 
-    /// The node at `place` may have got what was sent, whatever it says from now on.
+    /// The server at `place` may have got what was sent, whatever it says from now on.
     pub(super) fn sent(&mut self, place: usize) {
         self.sent.insert(place);
     }
 
-    /// Time ran out while the node at `place` was asked. What it said before stands; if that is nothing, this does.
+    /// Time ran out while the server at `place` was asked. What it said before stands; if that is nothing, this does.
     pub(super) fn cut_off(&mut self, place: usize, said: UnprovenResponse) {
         self.said.entry(place).or_insert(said);
     }
 
-    /// How many must reject for this reason. Who holds the verdict gives it, whatever came too late or holds no more: an honest node
-    /// that does not hold it yet may say so as well.
+    /// How many must reject for this reason. Who holds the verdict gives it, whatever came too late or holds no more:
+    /// an honest server that does not hold it yet may say so as well.
     const fn needed(&self, reason: &Reason) -> usize {
         match reason {
             Reason::TooLate | Reason::Certificate | Reason::Invalid => self.denials,
@@ -78,13 +78,13 @@ impl ResponseTally {
         }
     }
 
-    /// The places of the nodes that were silent.
+    /// The places of the servers that were silent.
     pub(super) fn silent(&self) -> Vec<usize> {
         let silent = |said: &UnprovenResponse| matches!(said, UnprovenResponse::Failed(Fault::Silent, _));
         self.said.iter().filter(|(_, said)| silent(said)).map(|(place, _)| *place).collect()
     }
 
-    /// The error when time has run out. `names` are the nodes' in the order of their places.
+    /// The error when time has run out. `names` are the servers' in the order of their places.
     pub(super) fn give_up(self, names: &[&str]) -> Error {
         let (needed, undecided) =
             (self.denials, |said: &&UnprovenResponse| matches!(said, UnprovenResponse::Undecided));

@@ -1,12 +1,13 @@
-//! What keeps a client from making an overload worse: a retry budget, and which nodes have shed a request. Pure: the
-//! caller has the clock.
+//! What keeps a client from making an overload worse: a retry budget, and which servers have shed a request. No I/O:
+//! the caller supplies the time.
 //!
 //! # Specification
 //!
-//! Each `OVERLOADED` takes a token from the budget, and answers and time put tokens back, as in gRPC's retry throttling.
-//! While half of the budget is spent, a call waits as told before it asks any node again. Then, and while more nodes
-//! shed than may be Byzantine, the client is *throttled*: a call has one request under way, and asks for no shares. A node
-//! that sheds gets no hedged request either way. Nodes that are down cost no tokens: failing over from them adds no load.
+//! Each `OVERLOADED` takes a token from the budget, and answers and time put tokens back, as in gRPC's retry
+//! throttling. While half of the budget is spent, a call waits as told before it asks any server again. Then, and while
+//! more servers shed than may be Byzantine, the client is *throttled*: a call has one request in progress, and asks for
+//! no shares. A server that sheds gets no hedged request either way. Servers that are down cost no tokens: failing over
+//! from them adds no load.
 
 use std::time::Duration;
 
@@ -16,14 +17,14 @@ const BUDGET: f64 = 20.0;
 /// What an answer puts back, and what a second does.
 const PER_ANSWER: f64 = 0.1;
 const PER_SECOND: f64 = 1.0;
-/// For how long a node counts as overloaded after a refusal, at least and at most.
+/// For how long a server counts as overloaded after a refusal, at least and at most.
 const SHEDDING: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
 #[derive(Clone, Debug)]
 pub(super) struct Throttle {
-    /// How many nodes may be Byzantine.
+    /// How many servers may be Byzantine.
     faults: usize,
-    /// Until when each node counts as overloaded.
+    /// Until when each server counts as overloaded.
     shedding: Vec<Option<Instant>>,
     /// How many tokens were spent at that time.
     spent: Option<(f64, Instant)>,
@@ -34,7 +35,7 @@ impl Throttle {
         Self { faults, shedding: vec![None; nodes], spent: None }
     }
 
-    /// The node at `place` has shed a request, and told to wait so long.
+    /// The server at `place` has shed a request, and told to wait so long.
     pub(super) fn shed(&mut self, place: usize, told: Duration, now: Instant) {
         if let Some(until) = self.shedding.get_mut(place) {
             *until = Some(now + told.clamp(SHEDDING.0, SHEDDING.1));
@@ -55,7 +56,7 @@ impl Throttle {
         self.is_spent(now) || shedding.count() > self.faults
     }
 
-    /// How long a call waits before it asks any node, after one has shed its request and told to wait so long.
+    /// How long a call waits before it asks any server, after one has shed its request and told to wait so long.
     pub(super) fn pause(&self, told: Duration, now: Instant) -> Duration {
         if self.is_spent(now) { told.min(SHEDDING.1) } else { Duration::ZERO }
     }

@@ -4,8 +4,8 @@
 //!
 //! Each call runs against the newest view that the client knows. Concurrently the client asks that view's members for
 //! their trust, if it has not done so within [`FRESH`], and again every [`POLL`] while the call lasts. When a newer
-//! view arrives, the call starts over with its members. A result that proves itself is returned at once. Any other
-//! result, such as "undecided", rests on who the members are, and waits until the view is confirmed.
+//! view arrives, the call starts over with its members. A self-verifying result is returned at once. Any other result,
+//! such as "undecided", rests on who the members are, and waits until the view is confirmed.
 //!
 //! A newer view needs one answer, since it is signed by the cluster's key. A view is confirmed when a quorum of its
 //! members knows none newer, or nobody is left to ask. Unless that happens quickly, the addresses in earlier views are

@@ -1,39 +1,40 @@
-//! Watching an exchange: the verdict as soon as there is one, from whichever node has it.
+//! Watching an exchange: the verdict as soon as there is one, from whichever server has it.
 //!
 //! # Specification
 //!
-//! One node is watched (`Exchange.Watch`). It must say how the exchange stands within [`Options::attempt`], and from then on
-//! give a sign of life within [`Options::silence`]. One that is silent for longer, fails, lies, or ends its stream is left
-//! for the next, by the [`Schedule`]. However often it says that there is no verdict, the caller hears it once a second at most, and
-//! one that says it without a pause is left, too. Who has not even taken the call within [`Options::attempt`] has as long again: the
-//! connection may still be under way.
+//! One server is watched (`Exchange.Watch`). It must send the exchange's state within [`Options::attempt`], and from
+//! then on send a keepalive within [`Options::silence`]. One that is silent for longer, fails, sends something invalid,
+//! or ends its stream is replaced by the next, by the [`Schedule`]. However often it says that there is no verdict, the
+//! caller hears it once a second at most, and a server that floods the stream is replaced, too. A server that has not
+//! even accepted the call within [`Options::attempt`] gets as long again, because the connection may still be being
+//! established.
 //!
-//! Every [`Options::second_opinion`], other nodes are asked for the status: as many as may be compromised. If the watched node
-//! hides the verdict, it is one of these itself, so that not all of the others can hide it as well.
+//! Every [`Options::second_opinion`], other servers are asked for the status: as many as may be compromised. If the
+//! watched server hides the verdict, it is one of these itself, so that not all of the others can hide it as well.
 //!
-//! A node that has no place for a watch may answer questions all the same. So when one turns the watch away, others are asked for the
-//! status at once, and from then on four times within [`Options::deadline`] at least, until a node can be watched: one more than may
-//! be compromised, so that an honest one is always among them. The verdict comes later then, and the watch does not end (tests
-//! `where_no_node_has_a_place_for_a_watch_the_status_is_asked_for`, `where_no_node_has_a_place_for_a_watch_one_that_is_down_is_not_asked_alone`),
-//! also if no answer comes to one of these questions (test `where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again`).
+//! A server that is at its limit of watches may still answer status requests. So when one refuses the watch, others are
+//! asked for the status at once, and from then on four times within [`Options::deadline`] at least, until a server can
+//! be watched: one more than may be compromised, so that an honest one is always among them. The verdict comes later
+//! then, and the watch does not end (tests `where_no_node_has_a_place_for_a_watch_the_status_is_asked_for`,
+//! `where_no_node_has_a_place_for_a_watch_one_that_is_down_is_not_asked_alone`), also if no answer comes to one of these requests (test `where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again`).
 //!
-//! Honest nodes may have no token to give, since they do not reach each other. So when there has been no verdict for
-//! [`Options::second_opinion`], or a node lies, is silent or can't get on, all are asked for their shares (`collect_shares`). Who
-//! knows no verdict is asked again after about `second_opinion`, then after twice and four times as long: a
-//! watch that lasts for days asks each node every two minutes. The first share that holds shows that there is a
-//! certificate: from then on the others are asked as a call asks them.
+//! Honest servers may have no token to give, since they do not reach each other. So when there has been no verdict for
+//! [`Options::second_opinion`], or a server sends something invalid, times out or makes no progress, all are asked for
+//! their shares (`collect_shares`). A server that knows no verdict is asked again after about `second_opinion`, then
+//! after twice and four times as long: a watch that lasts for days asks each server every two minutes. The first valid
+//! share shows that there is a quorum certificate: from then on the others are asked as a call asks them.
 //!
 //! When the cluster has a newer view, the watch starts over with its members (`view_refresh`).
 //!
 //! # Guarantees
 //!
-//! - A verdict is believed with its token only (`response::outcome`), and is the last event.
-//! - No node hides a verdict for longer than [`Options::second_opinion`] and [`Options::attempt`] together (test
+//! - A verdict is trusted only with its token (`response::outcome`), and is the last event.
+//! - No server hides a verdict for longer than [`Options::second_opinion`] and [`Options::attempt`] together (test
 //!   `a_watched_node_that_lies_hides_nothing_for_long`), and none that stops for longer than [`Options::silence`].
-//! - Where `q` nodes hold the certificate, the verdict comes within four times [`Options::second_opinion`], whether or not any
-//!   of them reaches another (test `a_verdict_that_no_node_can_give_is_put_together_from_shares`).
-//! - All that is under way lives in the [`Watch`]: [`Watch::next`] may be dropped at any moment, and nothing is lost; when
-//!   the watch is dropped, nothing goes on.
+//! - Where `q` servers have the quorum certificate, the verdict comes within four times [`Options::second_opinion`],
+//!   whether or not any of them reaches another (test `a_verdict_that_no_node_can_give_is_put_together_from_shares`).
+//! - All pending work lives in the [`Watch`]: [`Watch::next`] may be dropped at any moment, and nothing is lost; when
+//!   the watch is dropped, all of it stops.
 //!
 //! [`Options::attempt`]: super::Options::attempt
 //! [`Options::deadline`]: super::Options::deadline
@@ -64,11 +65,11 @@ use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// After a stream that lasted for so long, the pauses begin anew.
+/// After a stream that lasted for so long, the pauses begin again.
 const GOOD: Duration = Duration::from_secs(5);
-/// For so long after a node's "undecided" the caller does not hear the same from it again.
+/// For so long after a server's "undecided" the caller does not hear the same from it again.
 const QUIET: Duration = Duration::from_secs(1);
-/// A node that has said it so often within that time is left. An honest one says it more rarely in a whole stream.
+/// A server that has said it so often within that time is left. An honest one says it more rarely in a whole stream.
 const TOO_EARLY: u32 = 32;
 
 /// What a watch has seen.
@@ -78,7 +79,7 @@ const TOO_EARLY: u32 = 32;
 )]
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A node says that there is no verdict yet. It is not proven, and comes again every ten seconds or so.
+    /// A server says that there is no verdict yet. It is not proven, and comes again every ten seconds or so.
     Undecided,
     /// The verdict, proven. It is the last event.
     Decided(Outcome),
@@ -99,18 +100,18 @@ pub struct Watch<'w> {
     line: Line,
     /// Whom to watch next, and when.
     schedule: Schedule,
-    /// Whether a node had no place for it, and none has been heard since.
+    /// Whether a server had no place for it, and none has been heard since.
     turned_away: bool,
     checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, UnprovenResponse>)>>,
     next_check: Instant,
     checked: usize,
     shares: ShareCollector<'w>,
     tally: ResponseTally,
-    /// Since when no node has said anything useful; later by all the time in which nobody waited for an event.
+    /// Since when no server has said anything useful; later by all the time in which nobody waited for an event.
     alone: Instant,
     /// When somebody last stopped waiting.
     left: Instant,
-    /// The verdict, if its token was made here: it is told once the nodes have that.
+    /// The verdict, if its token was made here: it is told once the servers have that.
     made: Option<(BoxFuture<'static, ()>, Outcome)>,
     done: bool,
 }
@@ -124,7 +125,7 @@ impl Drop for Waiting<'_, '_> {
     }
 }
 
-/// The node that is watched.
+/// The server that is watched.
 enum Line {
     Idle,
     Opening {
@@ -193,12 +194,12 @@ impl Line {
         matches!(self, Self::Open { heard: true, .. })
     }
 
-    /// Whether the watched node says undecided without a pause.
+    /// Whether the watched server says undecided without a pause.
     const fn is_flood(&self) -> bool {
         matches!(self, Self::Open { early, .. } if *early >= TOO_EARLY)
     }
 
-    /// Whether the caller hears that the node at `place` says undecided now.
+    /// Whether the caller hears that the server at `place` says undecided now.
     fn tells(&mut self, place: usize, now: Instant) -> bool {
         match self {
             Self::Open { place: watched, quiet, early, .. } if *watched == place => {
@@ -226,8 +227,8 @@ enum Happened {
 }
 
 impl Client {
-    /// Either party watches the exchange: [`Watch::next`] gives the verdict as soon as there is one, and says meanwhile
-    /// that there is none. Nothing is sent before it is called.
+    /// Either party watches the exchange: [`Watch::next`] returns the verdict as soon as there is one, and reports
+    /// "undecided" meanwhile. Nothing is sent before it is called.
     ///
     /// # Errors
     ///
@@ -282,9 +283,10 @@ impl Watch<'_> {
     ///
     /// # Errors
     ///
-    /// After one that [is retryable](Error::is_retryable), calling again goes on. [`Error::Rejected`] is the end if it is not.
-    /// [`Error::NotReached`], [`Error::NoQuorum`] and [`Error::NotBelieved`] come when no node has said anything useful for
-    /// [`Options::deadline`](super::Options::deadline), while somebody waited for it.
+    /// After one that [is retryable](Error::is_retryable), calling again resumes the watch. [`Error::Rejected`] ends
+    /// the watch unless it is retryable. [`Error::NotReached`], [`Error::NoQuorum`] and [`Error::NotBelieved`] come
+    /// when no server has said anything useful for [`Options::deadline`](super::Options::deadline), while somebody
+    /// waited for it.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
         self.alone += self.left.elapsed();
         let waiting = Waiting(self);
@@ -373,7 +375,7 @@ impl Watch<'_> {
         Ok(())
     }
 
-    /// Asks others than the watched node, another one first each time.
+    /// Asks others than the watched server, another one first each time.
     fn check(&mut self) -> Result<(), Error> {
         let nodes = &self.client.roster.nodes;
         let others = (0..nodes.len()).map(|step| (self.checked + step) % nodes.len());
@@ -409,7 +411,7 @@ impl Watch<'_> {
         !self.line.is_heard() && Instant::now() >= self.alone + self.client.options.deadline
     }
 
-    /// What came from the watched node.
+    /// What came from the watched server.
     fn heard(&mut self, place: usize, word: Word) -> Result<Option<Event>, Error> {
         let (now, limits) = (Instant::now(), &self.client.options);
         let mut told = Duration::ZERO;
@@ -464,7 +466,7 @@ impl Watch<'_> {
         }
     }
 
-    /// Leaves the watched node for the next; it has told to wait for so long before it is asked again.
+    /// Leaves the watched server for the next; it has told to wait for so long before it is asked again.
     fn hang_up(&mut self, place: usize, now: Instant, told: Duration) {
         let line = mem::replace(&mut self.line, Line::Idle);
         if line.is_heard() {
@@ -526,7 +528,7 @@ impl Watch<'_> {
         }
     }
 
-    /// Nothing goes on, and nothing comes any more.
+    /// Nothing continues, and nothing comes any more.
     fn end(&mut self) {
         (self.done, self.line) = (true, Line::Idle);
         (self.superseded, self.superseded_soon) = (Box::pin(pending()), Box::pin(pending()));

@@ -1,4 +1,5 @@
-//! The lines of a mail as somebody saved it, and where they are: in UTF-8 or UTF-16, with CRLF, LF, CR or CR CR LF at their ends.
+//! The lines of a mail as somebody saved it, and where they are: in UTF-8 or UTF-16, with CRLF, LF, CR or CR CR LF at
+//! their ends.
 
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::ops::Range;
@@ -114,7 +115,8 @@ impl<'a> Lines<'a> {
         }
     }
 
-    /// Passes over the end of a line. CRs before an LF belong to it, as careless programs write them; alone, each is an end.
+    /// Passes over the end of a line. CRs before an LF belong to it, as careless programs write them; alone, each is an
+    /// end.
     fn pass_end(&mut self) -> io::Result<()> {
         let mut returns = 0;
         loop {

@@ -1,7 +1,7 @@
-//! Which lines of a mail's header are for its sender alone.
+//! The header fields that are private to a mail's sender.
 //!
-//! Mail programs write them into "Sent" and "Drafts", and take them out of what they send: whom a blind copy goes to, where the
-//! copy is kept, by which account it is sent, which mail it answers, how its sender has filed it.
+//! Mail programs write them into "Sent" and "Drafts", and take them out of what they send: whom a blind copy goes to,
+//! where the copy is kept, by which account it is sent, which mail it answers, how its sender has filed it.
 
 /// Whole names, in lower case.
 const NAMES: &[&str] = &[
@@ -74,8 +74,8 @@ pub(super) fn is_private(name: &str) -> bool {
     NAMES.contains(&name.as_str()) || BEGINNINGS.iter().any(|beginning| name.starts_with(beginning))
 }
 
-/// Whether this field ends the lines that Claws Mail and Sylpheed put above a mail that is still to be sent. They have names of one
-/// letter or a few, and one has all recipients.
+/// Whether this field ends the lines that Claws Mail and Sylpheed put above a mail that is still to be sent. They have
+/// names of one letter or a few, and one has all recipients.
 pub(super) fn ends_envelope(name: &str) -> bool {
     ["x-claws-end-special-headers", "x-sylpheed-end-special-headers"]
         .iter()

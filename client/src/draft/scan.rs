@@ -1,6 +1,7 @@
-//! Goes through a mail once: where its private lines are, and what its sender should know.
+//! Scans a mail in one pass for its private header fields, and for anything that deserves a warning.
 //!
-//! The body is read only where further headers may be: in multiparts, in forwarded mails, and in files of several mails.
+//! The body is read only where further headers may be: in multiparts, in forwarded mails, and in files of several
+//! mails.
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -208,7 +209,8 @@ impl Scanner<'_> {
     }
 }
 
-/// Whether programs write such a line above a header: nothing; "From " in an mbox file; the length of the mail, as Apple Mail.
+/// Whether programs write such a line above a header: nothing; "From " in an mbox file; the length of the mail, as
+/// Apple Mail.
 fn is_above_header(line: &[u8]) -> bool {
     line.trim_ascii().iter().all(u8::is_ascii_digit) || line.starts_with(b"From ")
 }

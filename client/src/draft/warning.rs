@@ -1,4 +1,4 @@
-//! What a sender should know before a mail is sealed, in words.
+//! Warnings for a sender before a mail is sealed.
 
 use std::fmt;
 
@@ -30,7 +30,7 @@ pub enum Warning {
     NoMail(FileKind),
     /// It is written in UTF-16, which no mail program reads.
     Utf16,
-    /// The file has several mails, as a folder of a mail program.
+    /// The file has several mails, as a directory of a mail program.
     Several {
         /// How many.
         mails: u64,

@@ -1,4 +1,4 @@
-//! What people can do about certificates that are not believed.
+//! Advice for a user whose certificate is not trusted.
 
 use fairpost_proto::chain::Error;
 

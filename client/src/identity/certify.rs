@@ -1,4 +1,4 @@
-//! Taking over the certificate that an authority has issued for an identity.
+//! Installs the certificate that a CA has issued for an identity.
 
 use std::cmp::Reverse;
 use std::mem;
@@ -12,7 +12,7 @@ use super::{Identity, advice};
 use crate::certificates::path::{self, Failure, Path, Purpose};
 use crate::certificates::{self, CertificateBundle};
 
-/// Why a certificate is not taken. The identity stays as it was.
+/// Why a certificate is rejected. The identity is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertifyError {
@@ -72,7 +72,7 @@ pub enum CertifyError {
         /// What is wrong.
         source: chain::Error,
     },
-    /// No cluster can believe this authority.
+    /// No cluster can trust this CA.
     #[error(
         "no cluster can trust a certificate that {issuer:?} has issued{}: ask for one from a CA that signs with \
          Ed25519, with ECDSA on P-256 or P-384, or with RSA of 2048 bits or more",
@@ -84,7 +84,7 @@ pub enum CertifyError {
         /// What is wrong with its certificate; none where the signature alone tells.
         source: Option<chain::Error>,
     },
-    /// No authority of the cluster vouches for the certificate.
+    /// No CA of the cluster certifies the certificate.
     #[error("the cluster does not trust this certificate: {source}. {}", advice::for_problem(source))]
     NotBelieved {
         /// Why not.
@@ -92,22 +92,23 @@ pub enum CertifyError {
     },
 }
 
-/// What became of an identity that was certified.
+/// The result of installing a certificate.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Certified {
-    /// How the address was written before, if the certificate writes it with other capitals: cards made before name that.
+    /// How the address was written before, if the certificate writes it with other capitals: cards made before name
+    /// that.
     pub address_before: Option<Address>,
-    /// Who issued the last certificate, if its own was not at hand, and no cluster was asked about: then nobody has checked
-    /// the last signature.
+    /// Who issued the last certificate, if its own was not at hand, and no cluster was asked about: then nobody has
+    /// checked the last signature.
     pub unproven_issuer: Option<String>,
 }
 
 impl Identity {
-    /// Takes over the certificate for this identity's key, and those that lead up from it to an authority. Order does not
-    /// matter, nor what else is there. With `cluster`, it must believe them.
+    /// Installs the certificate for this identity's key, with its chain up to a CA. Order does not matter, and
+    /// unrelated certificates are ignored. If `cluster` is given, it must trust the chain.
     ///
-    /// Certificates of authorities alone are added to the certificate that the identity has.
+    /// Certificates of CAs alone are added to the certificate that the identity has.
     ///
     /// # Errors
     ///
@@ -172,7 +173,7 @@ impl Identity {
         }
     }
 
-    /// The certificate that the identity has, with authorities' that have come later; none if they add nothing to it.
+    /// The certificate that the identity has, with CAs' that have come later; none if they add nothing to it.
     fn complete(
         &self,
         bundle: &CertificateBundle,

@@ -1,4 +1,4 @@
-//! The text of an identity's file, as editors leave it.
+//! Parses an identity file, tolerating what editors do to it.
 
 use std::fs::File;
 use std::io::{self, Read as _};

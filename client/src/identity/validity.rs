@@ -1,4 +1,4 @@
-//! What an identity is worth: at a time, and to a cluster.
+//! Whether an identity is valid at a given time, and trusted by a cluster.
 
 use fairpost_proto::chain::{self, Chain};
 use fairpost_proto::ids::Timestamp;
@@ -8,13 +8,13 @@ use fairpost_proto::trust::Trust;
 use super::{Identity, advice};
 use crate::certificates::{is_signed_with_rsa, path};
 
-/// Whether others believe an identity, and what its owner can do where they don't.
+/// Whether others trust an identity, and what its owner can do where they don't.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Standing {
     /// Its certificate; none if it has none yet.
     pub certificate: Option<Summary>,
-    /// Whether the cluster believes it; none if no cluster was asked about.
+    /// Whether the cluster trusts it; none if no cluster was asked about.
     pub believed: Option<bool>,
     /// What is wrong; none if all is well.
     pub problem: Option<Problem>,
@@ -22,7 +22,7 @@ pub struct Standing {
     pub refused_at_level_1: Option<String>,
 }
 
-/// What stands in a person's certificate.
+/// The main fields of a person's certificate.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Summary {
@@ -45,7 +45,7 @@ pub struct Problem {
 }
 
 impl Identity {
-    /// Whether others believe this identity at `now`: those who trust `cluster`, if it is given.
+    /// Whether others trust this identity at `now`: those who trust `cluster`, if it is given.
     pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Standing {
         let Some(chain) = &self.chain else {
             let problem = Problem {

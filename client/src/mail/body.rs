@@ -22,7 +22,7 @@ pub(super) enum Encoding {
 pub(super) struct Body<'l, 'i> {
     lines: &'l mut Lines<'i>,
     decoder: Decoder,
-    /// It is base64 within a text, and ends where that goes on.
+    /// It is base64 within a text, and ends where that continues.
     is_run: bool,
     decoded: Vec<u8>,
     given: usize,
@@ -126,8 +126,8 @@ pub(super) fn begins_run(line: &[u8]) -> bool {
     RUNS.iter().any(|run| line.starts_with(run))
 }
 
-/// A line without what mail programs put before it when they quote or indent, and without blanks after it: no-break spaces, too, in
-/// UTF-8 and in Latin-1.
+/// A line without what mail programs put before it when they quote or indent, and without blanks after it: no-break
+/// spaces, too, in UTF-8 and in Latin-1.
 fn unquoted(mut line: &[u8]) -> &[u8] {
     while let [b' ' | b'\t' | b'>' | b'|' | 0xC2 | 0xA0, rest @ ..] = line {
         line = rest;
@@ -143,9 +143,9 @@ const LINE: usize = 76;
 /// A word with so many letters is none of a sentence.
 const WORD: usize = 40;
 
-/// Base64 ends with its padding, or above a footer; a banner above it is passed over. A line belongs to one of these if it
-/// holds other characters than base64, or is a sentence. So do short lines above it, but for the first: that is the last line of the
-/// data.
+/// Base64 ends with its padding, or above a footer; a banner above it is passed over. A line belongs to one of these if
+/// it holds other characters than base64, or is a sentence. So do short lines above it, but for the first: that is the
+/// last line of the data.
 #[derive(Default)]
 struct Base64 {
     bits: u32,

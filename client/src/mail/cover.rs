@@ -1,7 +1,7 @@
-//! Writing the mail around a sealed part.
+//! Writes the cover mail around a sealed part.
 //!
-//! The mail is written by hand: `mail-builder` wants each part whole in memory, and a sealed part may be of any size. The English
-//! text is ASCII in short lines, so it needs no encoding; texts in other words get theirs from `mail-builder`.
+//! The mail is written by hand: `mail-builder` wants each part whole in memory, and a sealed part may be of any size.
+//! The English text is ASCII in short lines, so it needs no encoding; custom texts get theirs from `mail-builder`.
 
 use std::fmt::Write as _;
 use std::io::{self, Read, Write};
@@ -27,7 +27,7 @@ const LINE: usize = 57;
 /// Lines that are encoded at a time.
 const LINES: usize = 512;
 
-/// What the mail around a sealed part says. There is no place for the sealed mail's subject, on purpose.
+/// What the cover mail around a sealed part says. It deliberately has no field for the sealed mail's subject.
 #[derive(Clone, Copy, Debug)]
 pub struct Cover<'a> {
     /// Who sends.
@@ -60,7 +60,8 @@ pub fn pack(cover: &Cover<'_>, sealed: impl Read, out: impl Write) -> Result<(),
 }
 
 impl Cover<'_> {
-    /// Writes the mail with this subject, encoded and with its line end, and these texts, which are a part with a header of its own.
+    /// Writes the mail with this subject, encoded and with its line end, and these texts, which are a part with a
+    /// header of its own.
     pub(crate) fn write(
         &self,
         subject: &[u8],

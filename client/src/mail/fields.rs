@@ -1,7 +1,7 @@
 //! The header fields that say what a part is (RFC 2045 §5, RFC 2183, RFC 2231).
 //!
-//! A parser of its own, because it must be linear in what it is given: each of a hostile mail's many parts may
-//! bring a header as long as the limits allow.
+//! A parser of its own, because it must be linear in what it is given: each of a hostile mail's many parts may bring a
+//! header as long as the limits allow.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -165,8 +165,8 @@ pub(super) fn begins_mail(text: &[u8]) -> bool {
             .any(|line| NAMES.iter().any(|known| name(line).eq_ignore_ascii_case(known.as_bytes())))
 }
 
-/// A file name without its encodings: words (RFC 2047), which many programs write here though it forbids them, and percent
-/// signs (RFC 2231 §4). White space after a word is lost.
+/// A file name without its encodings: words (RFC 2047), which many programs write here though it forbids them, and
+/// percent signs (RFC 2231 §4). White space after a word is lost.
 fn decoded(name: &[u8]) -> Vec<u8> {
     let (mut rest, mut words, mut plain) = (name, Vec::new(), Vec::new());
     while let Some((first, after)) = rest.split_first() {

@@ -19,8 +19,8 @@ pub(super) enum PartEnd {
     End,
 }
 
-/// Reads lines, however they end, and stops at the boundaries of all multiparts that are open, and at each mail of an mbox
-/// file.
+/// Reads lines, however they end, and stops at the boundaries of all multiparts that are open, and at each mail of an
+/// mbox file.
 pub(super) struct Lines<'a> {
     input: &'a mut dyn BufRead,
     is_mbox: bool,
@@ -132,8 +132,8 @@ impl<'a> Lines<'a> {
     }
 }
 
-/// Whether a line is the one above each mail in an mbox file: "From ", who sent it, and when to the second (RFC 4155). Not all
-/// who write such files mark the sentences that begin with "From ".
+/// Whether a line is the one above each mail in an mbox file: "From ", who sent it, and when to the second (RFC 4155).
+/// Not all who write such files mark the sentences that begin with "From ".
 fn begins_mail(line: &[u8]) -> bool {
     let is_time = |word: &[u8]| matches!(word, [_, _, b':', _, _, b':', _, _]);
     line.starts_with(b"From ") && line.split(|byte| *byte == b' ').any(is_time)

@@ -1,4 +1,4 @@
-//! The mail around a sealed part: how it is written, and how it is found again after its journey.
+//! Writes the cover mail around a sealed part, and finds the sealed part again in a received mail.
 //!
 //! # Specification
 //!
@@ -8,21 +8,22 @@
 //! └─ application/vnd.fairpost.sealed+cose; name="message.fairpost"                       in base64
 //! ```
 //!
-//! (RFC 5322, RFC 2045 to 2047.) Nothing outside the sealed bytes counts: relays rewrite headers, add footers,
-//! recode, flatten, and people forward. So the part is known by, in this order, its media type, the extension of
-//! its file name, or its first bytes; in the mail itself, in a mail forwarded as `message/rfc822` (or as a `.eml`
-//! file, or as a text), or as nothing but the saved attachment. Where a header was lost on the way, its base64 is known by how it begins,
-//! whatever stands around it. What Outlook has packed (`winmail.dat`) or a gateway has signed (`smime.p7m`) is looked into.
+//! (RFC 5322, RFC 2045 to 2047.) Nothing outside the sealed bytes counts: relays rewrite headers, add footers, recode,
+//! flatten, and people forward. So the part is recognized by, in this order, its media type, the extension of its file
+//! name, or its first bytes; in the mail itself, in a mail forwarded as `message/rfc822` (or as a `.eml` file, or as a
+//! text), or as nothing but the saved attachment. Where a header was lost in transit, its base64 is recognized by its
+//! first bytes, whatever surrounds it. What Outlook has packed (`winmail.dat`) or a gateway has signed (`smime.p7m`) is
+//! searched too.
 //!
 //! # Guarantees
 //!
 //! - The sealed bytes come out as they went in ([`pack()`], [`find`]; `a_mangled_mail_gives_back_the_same_bytes`).
-//! - Neither the sealed mail's subject nor anything else of its content gets into the cover: [`Cover`] has no
-//!   place for it. No value can add a header of its own ([`pack()`]; `a_message_id_cannot_add_a_header`).
-//! - Memory stays the same however long the mail is: both stream. [`find`] puts what may be the sealed part into
-//!   a [`Spool`](crate::spool::Spool) (`a_long_mail_is_never_held_in_memory`).
-//! - No input makes [`find`] panic or take more than its limits: [`MAX_FORWARDED`], [`MAX_NESTED`],
-//!   [`MAX_HEADER`], [`MAX_FIELD`] (`any_bytes_are_survived`, and a test for each limit).
+//! - Neither the sealed mail's subject nor anything else of its content gets into the cover: [`Cover`] has no place for
+//!   it. No value can add a header of its own ([`pack()`]; `a_message_id_cannot_add_a_header`).
+//! - Memory does not grow with the mail: both stream. [`find`] puts what may be the sealed part into a
+//!   [`Spool`](crate::spool::Spool) (`a_long_mail_is_never_held_in_memory`).
+//! - No input makes [`find`] panic or take more than its limits: [`MAX_FORWARDED`], [`MAX_NESTED`], [`MAX_HEADER`],
+//!   [`MAX_FIELD`] (`any_bytes_are_survived`, and a test for each limit).
 
 mod body;
 mod cover;
@@ -124,8 +125,8 @@ pub enum Error {
     /// Nothing in the mail looks like a sealed part.
     #[error("found no sealed part (usually an attachment called message{EXTENSION}), only {seen}")]
     NoSealedPart {
-        /// The media types that the mail has, in their order, and whether there are more; or what else was given, and what to do
-        /// with it.
+        /// The media types that the mail has, in their order, and whether there are more; or what else was given, and
+        /// what to do with it.
         seen: String,
     },
     /// Several parts have equal claims, and are not the same.

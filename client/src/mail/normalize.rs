@@ -1,5 +1,5 @@
-//! Mails as Windows and old programs save them, read as what they were: without a byte order mark, out of UTF-16, and with LF where
-//! lines end with CR alone.
+//! Normalizes mails that Windows and old programs have saved: strips a byte order mark, converts UTF-16, and turns bare
+//! CR line ends into LF.
 
 use std::io::{self, Cursor, Read};
 

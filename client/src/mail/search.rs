@@ -12,7 +12,7 @@ use super::{Error, MAGIC, MEDIA_TYPE};
 use crate::saved::Kind;
 use crate::spool::Spool;
 
-/// By what a sealed part was known. The first is the strongest.
+/// How a sealed part was recognized. The first variant is the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mark {
     /// Its media type.
@@ -41,13 +41,13 @@ pub struct Found {
 /// Finds the sealed part in `input`, a mail, an mbox file or the bare attachment, and writes its bytes to `out`.
 ///
 /// Reads `input` once, to its end. Among the parts known by the strongest mark there must be one, or one that also
-/// begins with [`MAGIC`]; the same part again counts as one. That the bytes are a sealed mail, and whole, is for their reader to
-/// check.
+/// begins with [`MAGIC`]; the same part again counts as one. That the bytes are a sealed mail, and whole, is for their
+/// reader to check.
 ///
 /// # Errors
 ///
-/// [`Error::NoSealedPart`] and [`Error::MoreThanOne`]; an error of its own for each limit; [`Error::Io`]. Nothing
-/// has been written then, except with [`Error::Io`].
+/// [`Error::NoSealedPart`] and [`Error::MoreThanOne`]; an error of its own for each limit; [`Error::Io`]. Nothing has
+/// been written then, except with [`Error::Io`].
 pub fn find(mut input: impl Read, mut out: impl Write) -> Result<Found, Error> {
     let head = peek(&mut input)?;
     if head.starts_with(MAGIC) {

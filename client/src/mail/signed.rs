@@ -1,4 +1,4 @@
-//! Mails that lie within their signature, as gateways sign them: `smime.p7m` (S/MIME, RFC 8551 §3.5.2; CMS, RFC 5652 §5).
+//! Opaque-signed mails, as signing gateways produce them: `smime.p7m` (S/MIME, RFC 8551 §3.5.2; CMS, RFC 5652 §5).
 //!
 //! Only what was signed is read, as it streams by. Whose signature it is doesn't matter: the sealed part has its own.
 

@@ -1,7 +1,6 @@
-//! The way through all that was saved with a mail: its parts, the mails in it, and what lies in texts.
+//! Traverses a saved mail: its MIME parts, forwarded mails, and content embedded in text.
 //!
-//! There is one way for everything that is looked for in mails, and a [`Visitor`] for each of these. Memory stays the same however long
-//! the mail is.
+//! All searches share this traversal, each with its own [`Visitor`]. Memory does not grow with the mail.
 
 use std::io::{self, BufReader, Read};
 
@@ -161,8 +160,8 @@ impl Walk<'_> {
         }
     }
 
-    /// What lies in a leaf: attachments that Outlook has packed, what a gateway has signed, a mail that became a text, and, in any
-    /// text, what begins there in base64.
+    /// What lies in a leaf: attachments that Outlook has packed, what a gateway has signed, a mail that became a text,
+    /// and, in any text, what begins there in base64.
     fn within(&mut self, leaf: &Leaf, content: &mut dyn Read, depth: Depth) -> Result<(), Error> {
         let has_no_text = ["image/", "audio/", "video/", "font/"]
             .iter()

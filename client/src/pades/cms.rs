@@ -120,7 +120,7 @@ pub(super) enum VerifyError {
     Signature,
 }
 
-/// A SignedData whose signature verifies under the signer's certificate. Nobody vouches for that certificate yet.
+/// A SignedData whose signature verifies under the signer's certificate. Nobody certifies that certificate yet.
 pub(super) struct VerifiedSignature<'v> {
     pub(super) signer: &'v [u8],
     pub(super) certificates: Vec<&'v [u8]>,

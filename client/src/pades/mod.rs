@@ -12,7 +12,7 @@
 //! | B-LT | also, the certificates name an OCSP responder or a CRL | their answers, in the document security store |
 //!
 //! The store is part of the signed revision, so a seal covers the whole file, and [`verify()`] rejects any later
-//! change. The seal is the provider's word. The proof inside does not depend on it.
+//! change. The seal is only the provider's statement. The proof inside does not depend on it.
 
 mod cms;
 mod der;

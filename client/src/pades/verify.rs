@@ -69,9 +69,9 @@ pub enum Status {
     Unsupported,
     /// The file is unchanged since it was sealed. No CA was given, so anybody may have sealed it.
     Intact,
-    /// Intact, and a trusted CA vouches for the signer.
+    /// Intact, and a trusted CA certifies the signer.
     Trusted,
-    /// Intact, and none of the given CAs vouches for the signer.
+    /// Intact, and none of the given CAs certifies the signer.
     Untrusted,
     /// The file was changed after sealing, or signature, time stamp or certificate are not valid.
     Broken,
@@ -93,7 +93,7 @@ pub struct Report {
     pub timestamp: Option<Timestamp>,
     /// The subject of the time-stamp service's certificate.
     pub timestamp_authority: Option<String>,
-    /// Whether a trusted CA vouches for that service.
+    /// Whether a trusted CA certifies that service.
     pub is_timestamp_trusted: bool,
     /// Whether OCSP responses or CRLs are embedded.
     pub has_revocation_data: bool,

@@ -1,4 +1,4 @@
-//! What a file is, as far as its beginning tells: for messages to people who gave another one than they meant.
+//! Detects a file's kind from its first bytes, for error messages when a user gives the wrong file.
 
 use std::fmt;
 

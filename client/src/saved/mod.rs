@@ -1,14 +1,14 @@
-//! What people saved out of a mail: a card, a trust file, a certificate, a proof, in whatever came around it.
+//! Extracts a card, a trust file, a certificate or a proof from a mail or file that a user has saved.
 //!
-//! A mail may bring such a thing in its text or as an attachment, in any encoding, in HTML alone, forwarded, quoted; and Windows may have
-//! made UTF-16 of it. [`pieces`] gives all that is in there, decoded; [`text`] what stands there in PEM. For the sealed part, which
-//! may be long, see [`crate::mail::find`], which goes the same way.
+//! A mail may bring such a thing in its text or as an attachment, in any encoding, in HTML alone, forwarded, quoted;
+//! and Windows may have converted it to UTF-16. [`pieces`] returns all parts, decoded; [`text`] returns the PEM blocks.
+//! For the sealed part, which may be long, see [`crate::mail::find`], which uses the same traversal.
 //!
 //! # Guarantees
 //!
 //! - Memory stays within a few times [`MAX_PIECE`], however long the mail is (`Pieces`).
-//! - What is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and no mail, is refused and not read to its end ([`pieces`]; test
-//!   `what_is_too_long_is_refused`).
+//! - What is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and not a mail, is refused and not read to its end
+//!   ([`pieces`]; test `what_is_too_long_is_refused`).
 
 mod kind;
 
@@ -91,9 +91,9 @@ impl Piece {
     }
 }
 
-/// Gives each piece of what was saved to `take`: the file as it is, if it is no longer than [`MAX_PIECE`], and then, if it is a mail,
-/// its texts and attachments, however they are encoded and nested. What stands in a mail's text as it is therefore comes twice.
-/// Attachments longer than [`MAX_PIECE`] are left out.
+/// Gives each piece of what was saved to `take`: the file as it is, if it is no longer than [`MAX_PIECE`], and then, if
+/// it is a mail, its texts and attachments, however they are encoded and nested. What stands in a mail's text as it is
+/// therefore comes twice. Attachments longer than [`MAX_PIECE`] are left out.
 ///
 /// # Errors
 ///
@@ -120,8 +120,8 @@ pub fn pieces(mut input: impl Read, take: impl FnMut(&Piece)) -> Result<(), Erro
 }
 
 /// All that stands in PEM in what was saved, each block once, in their order: what [`Card::parse`](crate::Card::parse),
-/// [`trust::parse`](crate::trust::parse) and [`Identity::install`](crate::Identity::install) take. If there is no block that can be
-/// read, the text that comes closest to one.
+/// [`trust::parse`](crate::trust::parse) and [`Identity::install`](crate::Identity::install) take. If there is no block
+/// that can be read, the text that comes closest to one.
 ///
 /// # Errors
 ///

@@ -1,13 +1,13 @@
 //! Whether this machine's clock agrees with a cluster's, before a mail is dated by it.
 //!
-//! A mail that is dated in the future can't be opened: the cluster does not decide about it yet, and the recipient is told that one of
-//! the two clocks is wrong. Its sender learns it here, when the mail is sealed.
+//! A mail that is dated in the future can't be opened: the cluster does not decide about it yet, and the recipient is
+//! told that one of the two clocks is wrong. Its sender learns it here, when the mail is sealed.
 //!
 //! # Guarantees
 //!
-//! - One node more than may be compromised has to say so before a clock counts as wrong, and the least that they say
-//!   counts (test `one_lying_node_moves_no_clock`).
-//! - It takes no longer than its caller allows, whoever answers or not (test `silent_nodes_cost_the_limit`).
+//! - A clock counts as wrong only if more servers say so than may be compromised, and the smallest offset that they
+//!   report is used (test `one_lying_node_moves_no_clock`).
+//! - It takes no longer than its caller allows, whether or not servers answer (test `silent_nodes_cost_the_limit`).
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -35,7 +35,7 @@ const UNCERTAIN: Span = Span::from_seconds(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Clock {
-    /// Too few nodes answered in time to tell.
+    /// Too few servers answered in time to tell.
     Unknown,
     /// It agrees, within what the cluster allows for.
     Right,
@@ -112,7 +112,7 @@ impl fmt::Display for Clock {
     }
 }
 
-/// How many milliseconds this machine's clock is ahead of a node's; none if the node does not tell.
+/// How many milliseconds this machine's clock is ahead of a server's; none if the server does not tell.
 async fn ahead_of(node: &Member, limit: Duration) -> Option<i64> {
     let target: Target = node.address.parse().ok()?;
     let config = tls::client_config(Pin::Identity(node.identity), None).ok()?;

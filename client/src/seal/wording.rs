@@ -1,4 +1,4 @@
-//! The text around a sealed mail in words of one's own, in any language.
+//! A custom text for the cover mail around a sealed part, in any language.
 //!
 //! ```
 //! use fairpost::mail::Cover;
@@ -18,8 +18,8 @@
 //!
 //! # Guarantees
 //!
-//! - Deadline and exchange are in each text: what has no place for them gets them at its end
-//!   (test `the_facts_are_in_every_wording`).
+//! - Deadline and exchange are in each text: they are appended to a text that has no placeholder for them (test
+//!   `the_facts_are_in_every_wording`).
 //! - No wording and no address adds a header or an element of HTML (test `a_wording_adds_no_header`).
 
 use std::io::{Read, Write};

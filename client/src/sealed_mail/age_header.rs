@@ -1,4 +1,4 @@
-//! The age file's header, which holds the lock: read as it stands, so that it can be saved.
+//! Reads the age file's header, which contains the lock, verbatim so that it can be saved.
 
 use std::io::{self, BufRead as _, BufReader, Read};
 

@@ -1,6 +1,6 @@
 //! The largest messages, in bytes, for `max_decoding_message_size` and `max_encoding_message_size`.
 //!
-//! gRPC's default of 4 MiB holds where nothing is set, and is right for `Admin` and all answers to parties.
+//! gRPC's default of 4 MiB applies where nothing is set, and is right for `Admin` and all answers to parties.
 
 use fairpost_proto::cose;
 

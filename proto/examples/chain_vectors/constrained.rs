@@ -1,4 +1,4 @@
-//! Chains under an authority with NameConstraints.
+//! Chains under a CA with NameConstraints.
 
 use rcgen::{CertificateParams, CidrSubnet, GeneralSubtree, NameConstraints, SanType};
 

@@ -1,4 +1,5 @@
-//! Certificates as the authorities of companies issue them, most with RSA. openssl makes them: rcgen signs with fewer algorithms.
+//! Certificates as the CAs of companies issue them, most with RSA. openssl makes them: rcgen signs with fewer
+//! algorithms.
 
 use std::path::PathBuf;
 use std::process::{self, Command};

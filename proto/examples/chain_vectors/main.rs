@@ -1,8 +1,8 @@
-//! Makes the certificates in `proto/vectors/chain` anew: `cargo run -p fairpost-proto --example chain_vectors`, with the names of
-//! files for just these.
+//! Makes the certificates in `proto/vectors/chain` again: `cargo run -p fairpost-proto --example chain_vectors`, with
+//! the names of files for just these.
 //!
-//! Keys are fixed, save those of the authorities that sign with ECDSA, whose signatures are random anyway: so every run
-//! gives other bytes that mean the same.
+//! Keys are fixed, save those of the CAs that sign with ECDSA, whose signatures are random anyway: so every run gives
+//! other bytes that mean the same.
 
 mod constrained;
 mod issued;

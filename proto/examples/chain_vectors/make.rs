@@ -1,4 +1,4 @@
-//! What vectors are made of: authorities, keys, certificates of Alice's, and the file they go to.
+//! What vectors are made of: CAs, keys, certificates of Alice's, and the file they go to.
 
 use std::error::Error;
 use std::path::Path;

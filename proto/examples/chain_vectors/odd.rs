@@ -1,4 +1,4 @@
-//! Certificates as authorities do issue them: what X.509 forbids, and what does not count.
+//! Certificates as CAs do issue them: what X.509 forbids, and what does not count.
 
 use rcgen::DnType;
 

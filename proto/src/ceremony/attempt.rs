@@ -1,4 +1,4 @@
-//! One attempt at a key: what of it is in the log, and what follows from that.
+//! One DKG attempt: its messages in the log, and the state that follows from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +97,8 @@ impl Attempt {
         self.participants.iter().position(|participant| *participant == member)
     }
 
-    /// Whether this author may say this: it has not yet. Says it the contrary of what it has said, it is convicted, once.
+    /// Whether this author may say this: it has not yet. Says it the contrary of what it has said, it is convicted,
+    /// once.
     fn contradiction<P: Payload<Signer = KeyId>>(
         &mut self,
         kind: Kind,

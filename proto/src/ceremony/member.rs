@@ -26,7 +26,7 @@ pub enum Action {
     Erase,
 }
 
-/// Why a member can't go on in this attempt.
+/// Why a member can't continue in this attempt.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     /// The member has joined, and does not know its one-time key any more.
@@ -94,7 +94,7 @@ impl Ceremony {
     ///
     /// # Errors
     ///
-    /// [`MemberError`]: the member can't go on in this attempt, and says nothing more in it.
+    /// [`MemberError`]: the member can't continue in this attempt, and says nothing more in it.
     pub fn next<R: RngCore + CryptoRng>(
         &self,
         identity: &SigningKey,
@@ -274,8 +274,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Adds the rows of the qualified dealings up, if they are all there. What is kept may be the share of another log's set:
-    /// the genesis tells.
+    /// Adds the rows of the qualified dealings up, if they are all there. What is kept may be the share of another
+    /// log's set: the genesis tells.
     fn have_share(&mut self) -> Result<bool, MemberError> {
         let made = self.attempt.made.as_ref().and_then(|made| made.as_ref().ok());
         let key = made.and_then(|made| made.share_key(self.me));

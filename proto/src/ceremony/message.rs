@@ -1,4 +1,4 @@
-//! What is said in a key ceremony: seven kinds of signed message.
+//! The seven kinds of signed message in a key ceremony.
 
 use core::fmt;
 
@@ -405,13 +405,13 @@ impl Message {
     /// The largest message that is read at all.
     pub const MAX_BYTES: usize = Dealing::MAX_BYTES;
 
-    /// The most bytes that a message has among `n` members of whom `q` make a token: those of a dealing, with 1 kB to spare for
-    /// what is around commitment and rows. To read a larger one may take a hundred times as long.
+    /// The most bytes that a message has among `n` members of whom `q` make a token: those of a dealing, with 1 kB to
+    /// spare for what is around commitment and rows. To read a larger one may take a hundred times as long.
     pub const fn most_bytes(n: usize, q: usize) -> usize {
         DealingCommitment::size(q) + n * (Row::size(q) + OVERHEAD + 3) + 1024
     }
 
-    /// Parses the one encoding of a message.
+    /// Parses the canonical encoding of a message.
     ///
     /// # Errors
     ///

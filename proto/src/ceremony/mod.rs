@@ -1,4 +1,5 @@
-//! The key ceremony: how the members of a proposal make the cluster's key, so that nobody ever holds it.
+//! The key ceremony: the distributed key generation (DKG) by which the members of a proposal create the cluster's key,
+//! so that nobody ever holds it.
 //!
 //! # Specification
 //!
@@ -7,38 +8,39 @@
 //! COSE_Sign1, each of its own kind, and bound to the [proposal](crate::proposal), to the attempt's number, and to the
 //! message with which that attempt began.
 //!
-//! 1. **Begin.** An operator of the proposal (any member, if it names no operators) lets an attempt begin and says who
-//!    takes part: at least `q + f` members. It replaces the attempt before, whose keys and dealings are void. Its number is
-//!    higher, and need not be the next: a member may have missed begins.
+//! 1. **Begin.** An operator of the proposal (any member, if it names no operators) starts an attempt and says who
+//!    takes part: at least `q + f` members. It replaces the attempt before, whose keys and dealings are void. Its
+//!    number is higher, and need not be the next: a member may have missed begins.
 //! 2. **Join.** Each participant publishes an X25519 key that serves in this attempt only. All of them have to.
-//! 3. **Deal.** Participants draw a polynomial of degree `q - 1` and publish the commitment, with each participant's row
-//!    sealed to its one-time key. As many dealings are awaited as come if `f` participants do not deal; later ones are
-//!    refused.
-//! 4. **Report.** Each participant opens its rows, checks them against the commitments, and says of which dealings it
-//!    has none: it complains of these and confirms the others. A dealer publishes the row of whoever complains. It
-//!    answers `f` complaints and no more: a dealing with more is out, and so is one whose dealer opened a row that does
-//!    not fit, or dealt twice.
+//! 3. **Deal.** Participants draw a polynomial of degree `q - 1` and publish the commitment, with each participant's
+//!    row sealed to its one-time key. As many dealings are awaited as come if `f` participants do not deal; later ones
+//!    are refused.
+//! 4. **Report.** Each participant opens its rows, checks them against the commitments, and reports the dealings for
+//!    which it has no valid row: it complains about these and confirms the others. A dealer publishes the row of
+//!    whoever complains. It answers `f` complaints and no more: a dealing with more is out, and so is one whose dealer
+//!    opened a row that does not fit, or dealt twice.
 //! 5. **Close.** As soon as `q + f` participants have reported, and of at least `f + 1` dealings (2, where two members
 //!    are) each of the reporters has its row, these dealings are the **qualified set**.
-//! 6. **Sign.** A participant that has its row of each qualified dealing signs their digest. With `q + f` signatures the
-//!    key is fixed: the sum of the qualified commitments. The proposal with that commitment is the genesis. No other
-//!    attempt begins from then on.
+//! 6. **Sign.** A participant that has its row of each qualified dealing signs their digest. With `q + f` signatures
+//!    the key is fixed: the sum of the qualified commitments. The proposal with that commitment is the genesis. No
+//!    other attempt begins from then on.
 //! 7. **Prove.** Each participant gives its share of the token over the genesis. With `q + f` valid shares the ceremony
 //!    is done.
 //!
 //! Why `q + f` and not, as in the literature, `2f + 1`: the key has degree `q - 1`, so `q` *honest* members must hold
-//! shares, and `f` of those who say so may lie. At `n = 3f + 1` and `3f + 2` that takes every member.
+//! shares, and `f` of those who say so may be Byzantine. At `n = 3f + 1` and `3f + 2` that takes every member.
 //!
-//! Where a cluster's members change, their shares of the key that there is are made in the same way: [`Resharing`].
+//! Where a cluster's members change, their shares of the existing key are made in the same way: [`Resharing`].
 //!
-//! Each participant may say one thing of each kind, and one opening for each row. The first counts; a second one that says
-//! something else convicts its author.
+//! Each participant may say one thing of each kind, and one opening for each row. The first counts; a second one that
+//! says something else convicts its author.
 //!
 //! # Relies on
 //!
-//! - The log gives all honest members the same order, and its end is never taken back. Whoever keeps it may delay and
-//!   drop. If two orders existed all the same, honest members would sign at most one set in each attempt ([`MemberSecrets`] has
-//!   what they said), and of two sets at most one has `q + f` signatures: there is no key at all rather than two.
+//! - The log gives all honest members the same order, and is never truncated. Whoever keeps it may delay and drop. If
+//!   two orders existed all the same, honest members would sign at most one set in each attempt ([`MemberSecrets`]
+//!   records what they sent), and of two sets at most one has `q + f` signatures: there is no key at all rather than
+//!   two.
 //! - What a member is told to keep is on its disk before what follows is sent, and is destroyed at the end.
 //! - The operators agreed to the proposal: that is checked before a [`Ceremony`] exists.
 //! - At most `f` members are compromised. Discrete logarithms in G1 are hard, and HPKE and Ed25519 are what they say.
@@ -48,13 +50,13 @@
 //! - The state is a function of the log: whoever applies the same messages has the same state, and a message that is
 //!   refused changes nothing ([`Ceremony::apply`]; tests `refused_messages_change_nothing`,
 //!   `whoever_replays_the_log_has_the_same_state`).
-//! - If it ends, each honest participant with all of its rows has a share that matches the genesis, any `q` of them make
-//!   the token, and fewer than `q` points of the key's polynomial are known to the compromised and to readers of the
-//!   log together: at most their own `f` (tests in `tests/`).
-//! - A proposal gets one genesis with a token at most, even if members see different logs: it takes the shares of `q` honest
-//!   members, and one that has given its share takes part in no other attempt, whatever its log says (tests
+//! - If it ends, each honest participant with all of its rows has a share that matches the genesis, any `q` of them
+//!   make the token, and fewer than `q` points of the key's polynomial are known to the compromised and to readers of
+//!   the log together: at most their own `f` (tests in `tests/`).
+//! - A proposal gets one genesis with a token at most, even if members see different logs: it takes the shares of `q`
+//!   honest members, and one that has given its share takes part in no other attempt, whatever its log says (tests
 //!   `once_the_key_is_fixed_no_other_attempt_begins`, `who_has_given_its_share_takes_part_in_no_other_attempt`).
-//! - An honest member is never convicted, wherever it crashes: it says the same bytes again ([`Ceremony::next`]; test
+//! - An honest member is never convicted, wherever it crashes: it sends the same bytes again ([`Ceremony::next`]; test
 //!   `members_may_crash_at_every_step`).
 //! - Whoever deals, opens, signs or proves wrongly is named with the messages that show it, and whoever stays away is
 //!   awaited by name ([`Ceremony::progress`]; tests in `tests/rogues.rs`).
@@ -92,7 +94,8 @@ use crate::proposal::Proposal;
 use crate::threshold::Token;
 use crate::view::View;
 
-/// By how much an attempt's number may be above the last: a member may have missed begins, and none may use up the numbers.
+/// By how much an attempt's number may be above the last: a member may have missed begins, and none may use up the
+/// numbers.
 const LEAP: u32 = 100;
 
 /// A key ceremony, as far as its log goes.

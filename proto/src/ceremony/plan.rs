@@ -1,4 +1,4 @@
-//! What a ceremony makes: a fresh key, or new shares of a key that there is. All that differs between the two is here.
+//! What a ceremony produces: a fresh key, or new shares of the existing key. All that differs between the two is here.
 
 use ed25519_dalek::VerifyingKey;
 
@@ -127,8 +127,9 @@ impl Plan {
         self.proposal.quorum().q() + self.proposal.quorum().f()
     }
 
-    /// How many dealings it takes at least. For a key `f + 1`: then one is an honest member's. Where nobody is expected to be
-    /// compromised, two: so that even there nobody holds the whole key. For new shares as many as old ones make a token.
+    /// How many dealings it takes at least. For a key `f + 1`: then one is an honest member's. Where nobody is expected
+    /// to be compromised, two: so that even there nobody holds the whole key. For new shares as many as old ones make a
+    /// token.
     pub(super) fn least_dealings(&self) -> usize {
         let quorum = self.proposal.quorum();
         match &self.old {
@@ -137,8 +138,9 @@ impl Plan {
         }
     }
 
-    /// How many dealings are awaited of so many participants that may deal. For a key as many as come if `f` do not deal. For new
-    /// shares so many that enough are left if `f` old members deal wrongly or have lost their share, or all there can be.
+    /// How many dealings are awaited of so many participants that may deal. For a key as many as come if `f` do not
+    /// deal. For new shares so many that enough are left if `f` old members deal wrongly or have lost their share, or
+    /// all there can be.
     pub(super) fn wanted_dealings(&self, dealers: usize) -> usize {
         match &self.old {
             None => dealers - self.proposal.quorum().f(),
@@ -154,7 +156,8 @@ impl Plan {
         clean
     }
 
-    /// Whether this member has something to deal: anybody has for a fresh key, and for new shares whoever should have an old one.
+    /// Whether this member has something to deal: anybody has for a fresh key, and for new shares whoever should have
+    /// an old one.
     pub(super) fn may_deal(&self, member: u16) -> bool {
         self.old.as_ref().is_none_or(|old| old.index(member).is_some())
     }

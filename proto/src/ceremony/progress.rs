@@ -1,4 +1,4 @@
-//! What people are told: how far a ceremony is, for whom it waits, and who did what.
+//! A ceremony's progress for operators: its step, whom it waits for, and who misbehaved.
 
 use core::fmt;
 
@@ -133,8 +133,8 @@ pub enum Offence {
         /// The message.
         proof: Vec<u8>,
     },
-    /// It speaks of other dealings, another set or another genesis than this log gives. Either it lies, or its log is another:
-    /// so this names it, and convicts nobody.
+    /// It speaks of other dealings, another set or another genesis than this log gives. Either it lies, or its log is
+    /// another: so this names it, and convicts nobody.
     OtherLog {
         /// What it said.
         kind: Kind,
@@ -189,7 +189,8 @@ pub struct Progress {
     pub attempt: u32,
     /// How far it is.
     pub step: Step,
-    /// How many more members have to say what the step is about. Openings are not counted: a step may wait for these alone.
+    /// How many more members have to say what the step is about. Openings are not counted: a step may wait for these
+    /// alone.
     pub missing: usize,
     /// Who has yet to say what. Not all of them need to, if more take part than `q + f`.
     pub awaited: Vec<AwaitedMessage>,

@@ -1,4 +1,4 @@
-//! Why a message does not count.
+//! Why a ceremony message is rejected.
 
 use super::{Kind, Step};
 use crate::cose;
@@ -7,7 +7,7 @@ use crate::ids::{Digest, KeyId};
 /// Why a message changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
-    /// Its signature does not hold.
+    /// Its signature does not verify.
     #[error(transparent)]
     Signature(#[from] cose::Error),
     /// It is about another proposal.

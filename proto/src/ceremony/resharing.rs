@@ -1,34 +1,37 @@
-//! Resharing: how the members after a change get shares of the key that there is, so that nobody ever holds it.
+//! Resharing: how the members after a change get shares of the existing key, so that nobody ever holds it.
 //!
 //! # Specification
 //!
-//! A [key ceremony](super) about an approved [change](crate::change), with the same messages, rules and guarantees. What is
-//! different:
+//! A [key ceremony](super) about an approved [change](crate::change), with the same messages, rules and guarantees.
+//! What is different:
 //!
-//! - Members are those after the change; `n`, `f` and `q` are theirs, but for the dealings. Operators of the old view let an
-//!   attempt begin, or where it has none, its members. At least `q` participants (the old `q`) were members before.
+//! - Members are those after the change; `n`, `f` and `q` are theirs, but for the dealings. Operators of the old view
+//!   start an attempt, or where it has none, its members. At least `q` participants (the old `q`) were members before.
 //! - Those deal their old shares: each draws a polynomial whose constant is its share. Whoever deals anything else is
 //!   convicted by the dealing alone, since the old commitment has its public key.
-//! - Who has lost its share deals the number 1. All see that this is no share: it convicts nobody, and does not count.
-//! - `q + f` dealings are awaited (the old numbers), or all if there can't be so many: so enough are left if `f` are wrong.
-//! - Of the dealings of which all reporters have their rows, the first `q` make the new shares: [`crate::threshold`] says how.
+//! - A member that has lost its share deals the number 1. All see that this is no share: it convicts nobody, and does
+//!   not count.
+//! - `q + f` dealings are awaited (the old numbers), or all if there can't be so many: so enough are left if `f` are
+//!   wrong.
+//! - Of the dealings of which all reporters have their rows, the first `q` make the new shares: [`crate::threshold`]
+//!   says how.
 //! - A new share signs [`threshold::Message::Ready`] and nothing else. `q + f` such proofs (the new numbers) and the
 //!   commitment are what comes out of it: [`NewShares`].
 //!
 //! # Relies on
 //!
-//! - Whoever finds what an old member keeps here, with the log, has its old share and its new one. So both are destroyed
-//!   together, once the new view is in force.
-//! - What a member keeps of a change for which it has given its proof stays on its disk until a view of that epoch is in
-//!   force, also if another change was begun meanwhile: each may still become the view.
+//! - Whoever finds what an old member keeps here, with the log, has its old share and its new one. So both are
+//!   destroyed together, once the new view is in force.
+//! - What a member keeps of a change for which it has given its proof stays on its disk until a view of that epoch is
+//!   in force, also if another change was begun meanwhile: each may still become the view.
 //!
 //! # Guarantees
 //!
 //! - The new shares are of the old key, and any `q` of them make its tokens; old and new ones together make none (tests
 //!   `changes_give_new_shares_of_the_old_key`, `old_and_new_shares_never_combine`).
-//! - No new share can be had before the view has its token for which it was made ([`MemberSecrets::new_share`]; test
+//! - No new share is available before the view for which it was made has its token ([`MemberSecrets::new_share`]; test
 //!   `a_new_share_stays_locked_until_its_view_begins`).
-//! - One lost share in a cluster that stands a fault stops nothing (test `who_lost_its_share_gets_a_new_one`).
+//! - One lost share in a cluster that tolerates a fault stops nothing (test `who_lost_its_share_gets_a_new_one`).
 
 use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
@@ -62,7 +65,8 @@ impl Resharing {
         Ok(Self(Ceremony::of(Plan::shares(change, trust)?)))
     }
 
-    /// The begin of the next attempt with these participants, by their indices after the change, to be signed by an operator.
+    /// The begin of the next attempt with these participants, by their indices after the change, to be signed by an
+    /// operator.
     pub fn begin(&self, participants: Vec<u16>) -> Begin {
         self.0.begin(participants)
     }
@@ -76,12 +80,12 @@ impl Resharing {
         self.0.apply(message)
     }
 
-    /// What the member with this identity has to do now, as [`Ceremony::next`] has it. `share` is its share of the key in the
-    /// view that ends; none if it is a new member or has lost it.
+    /// What the member with this identity has to do now, as [`Ceremony::next`] has it. `share` is its share of the key
+    /// in the view that ends; none if it is a new member or has lost it.
     ///
     /// # Errors
     ///
-    /// [`MemberError`]: the member can't go on in this attempt, and says nothing more in it.
+    /// [`MemberError`]: the member can't continue in this attempt, and says nothing more in it.
     pub fn next<R: RngCore + CryptoRng>(
         &self,
         identity: &SigningKey,
@@ -102,8 +106,8 @@ impl Resharing {
         self.0.progress()
     }
 
-    /// The indices of those that have said in this attempt that their old share is lost: where too few are left that deal
-    /// theirs, that is why.
+    /// The indices of those that have said in this attempt that their old share is lost: where too few are left that
+    /// deal theirs, that is why.
     pub fn without_share(&self) -> Vec<u16> {
         let dealings = self.0.attempt().map_or(&[][..], |attempt| &attempt.dealings);
         let lost = |dealt: &&LoggedDealing| {
@@ -198,7 +202,7 @@ impl NewShares {
         writer.finish()
     }
 
-    /// Parses the one encoding. Whether they are for a change is for [`NewShares::check`] to say.
+    /// Parses the canonical encoding. Whether they are for a change is for [`NewShares::check`] to say.
     pub fn parse(bytes: &[u8]) -> Result<Self, NewSharesError> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;
@@ -232,7 +236,7 @@ impl NewShares {
     ///
     /// # Errors
     ///
-    /// If the key is another one, or a proof does not hold.
+    /// If the key is another one, or a proof does not verify.
     pub fn check(&self, change: &Change, trust: &Trust) -> Result<(), NewSharesError> {
         let view = change.check(trust)?;
         let (expected, found) = (trust.public_key(), self.commitment.public_key());

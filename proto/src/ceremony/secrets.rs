@@ -1,4 +1,4 @@
-//! What a member keeps on its disk while a ceremony runs, and what follows from it.
+//! The secrets that a member stores on disk while a ceremony runs, and what is derived from them.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,8 @@ pub enum Error {
     Share(#[from] threshold::Error),
 }
 
-/// What a member keeps on its disk during an attempt: a seed, from which its one-time key and its polynomial follow; the
-/// messages that it has sent; and at the end its share.
+/// What a member keeps on its disk during an attempt: a seed, from which its one-time key and its polynomial follow;
+/// the messages that it has sent; and at the end its share.
 ///
 /// It is secret: wiped from memory when dropped, without `Debug`. When the token is there and the share is where it
 /// belongs, it is to be destroyed: whoever finds it in a backup, with the log, has the share.
@@ -72,14 +72,14 @@ impl MemberSecrets {
     }
 
     /// This member's share of the key, once all of its rows are there. It is good for nothing until
-    /// [`Ceremony::outcome`](super::Ceremony::outcome) has the token, and then only if it matches the genesis. A new share of an old key is not given
-    /// out here: [`MemberSecrets::new_share`].
+    /// [`Ceremony::outcome`](super::Ceremony::outcome) has the token, and then only if it matches the genesis. A new
+    /// share of an old key is not given out here: [`MemberSecrets::new_share`].
     pub fn share(&self) -> Option<KeyShare> {
         self.made().filter(|_| !self.resharing)
     }
 
-    /// This member's new share of an old key, if the newest view of `trust` is the one that it was made for. Before there is a
-    /// token over that view, the share signs nothing but what the resharing itself asks for.
+    /// This member's new share of an old key, if the newest view of `trust` is the one that it was made for. Before
+    /// there is a token over that view, the share signs nothing but what the resharing itself asks for.
     pub fn new_share(&self, trust: &Trust) -> Option<KeyShare> {
         let (author, share) = (*self.join()?.signer(), self.made().filter(|_| self.resharing)?);
         let (index, _) = trust.view().member_by_key(author)?;
@@ -87,8 +87,8 @@ impl MemberSecrets {
         (share.public_share() == *key).then_some(share)
     }
 
-    /// After a loss: this member's part of the token over the view that comes of the change with these new shares. Nobody else can give that token, and
-    /// there is one such view.
+    /// After a loss: this member's part of the token over the view that comes of the change with these new shares.
+    /// Nobody else can give that token, and there is one such view.
     pub fn sign_after_loss(&self, change: &Change, trust: &Trust, shares: &NewShares) -> Option<Share> {
         change.loss().filter(|_| self.is_about(change.digest()))?;
         shares.check(change, trust).ok()?;

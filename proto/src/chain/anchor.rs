@@ -1,4 +1,4 @@
-//! Trust anchors: the authorities whose word counts.
+//! Trust anchors: the CAs that a cluster trusts.
 
 use core::fmt;
 use std::sync::OnceLock;
@@ -9,11 +9,11 @@ use super::{Error, Key, level1, signature};
 use crate::ids::Timestamp;
 use crate::level::Level;
 
-/// The certificate of an authority that is trusted because a view names it.
+/// The certificate of a CA that is trusted because a view names it.
 ///
 /// It is a CA's, with keyCertSign if it has KeyUsage and emailProtection if it has ExtendedKeyUsage, and its key is one
-/// that can sign certificates here. If it names itself as its issuer, it signed itself; an authority that another one
-/// issued may be an anchor too.
+/// that can sign certificates here. If it names itself as its issuer, it signed itself; a CA that another one issued
+/// may be an anchor too.
 #[derive(Clone)]
 pub struct Anchor {
     der: Vec<u8>,
@@ -45,7 +45,7 @@ impl Anchor {
         &self.der
     }
 
-    /// The authority's name (RFC 4514).
+    /// The CA's name (RFC 4514).
     pub fn subject(&self) -> &str {
         &self.subject
     }
@@ -91,7 +91,7 @@ impl Anchor {
         self.first.get_or_init(read).as_ref()
     }
 
-    /// That it is valid at `at`, and allows so many authorities between itself and a signer.
+    /// That it is valid at `at`, and allows so many CAs between itself and a signer.
     pub(super) fn check(&self, between: usize, at: Timestamp) -> Result<(), Error> {
         let anchor = || self.subject.clone();
         match self.certificate.check_time(0, at) {

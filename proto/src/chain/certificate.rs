@@ -1,4 +1,4 @@
-//! What counts in one certificate.
+//! The checks on a single certificate.
 
 use std::collections::BTreeSet;
 

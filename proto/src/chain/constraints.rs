@@ -1,4 +1,4 @@
-//! Names for which an authority may issue certificates (NameConstraints, RFC 5280 §4.2.1.10).
+//! Names for which a CA may issue certificates (NameConstraints, RFC 5280 §4.2.1.10).
 //!
 //! Those on mail addresses, DNS names, IP addresses and directory names are evaluated. A name of another kind that is
 //! constrained is refused.
@@ -84,8 +84,8 @@ fn is_within(name: Value<'_>, tree: Value<'_>, effect: Effect) -> Result<bool, E
     }
 }
 
-/// A mailbox, all mailboxes at a host, or with a dot in front all at hosts below a domain. Addresses compare as everywhere here:
-/// without regard to case.
+/// A mailbox, all mailboxes at a host, or with a dot in front all at hosts below a domain. Addresses compare as
+/// everywhere here: without regard to case.
 fn is_address_within(address: &[u8], tree: &[u8], effect: Effect) -> bool {
     let Some(at) = address.iter().rposition(|byte| *byte == b'@') else { return effect == Effect::Excludes };
     let (mailbox, host) = (address, address.get(at + 1..).unwrap_or_default());

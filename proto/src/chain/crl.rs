@@ -1,6 +1,6 @@
-//! Certificate revocation lists (RFC 5280 §5), as far as one says that a certificate is revoked for good.
+//! Certificate revocation lists (RFC 5280 §5), as far as one says that a certificate is revoked permanently.
 //!
-//! What an authority has revoked stays so: a list's times say nothing here, and an old one counts as well.
+//! What a CA has revoked stays so: a list's times say nothing here, and an old one counts as well.
 
 use x509_cert::der::Decode as _;
 use x509_cert::ext::pkix::KeyUsage;
@@ -36,7 +36,7 @@ pub enum CrlError {
     /// It is no list, or none in DER.
     #[error("the revocation list is malformed: {0}")]
     Der(String),
-    /// It is another authority's.
+    /// It is another CA's.
     #[error("the revocation list is from {found}, and the certificate from {expected}")]
     Issuer {
         /// Who issued the certificate.
@@ -44,7 +44,7 @@ pub enum CrlError {
         /// Who issued the list.
         found: String,
     },
-    /// The authority has not signed it.
+    /// The CA has not signed it.
     #[error("the revocation list is not signed by the CA that issued the certificate")]
     Signature,
     /// Its key is not for that.
@@ -59,7 +59,7 @@ pub enum CrlError {
     /// The certificate is not in it.
     #[error("the certificate is not in the revocation list")]
     Unlisted,
-    /// The authority may take it back.
+    /// The CA may take it back.
     #[error("the revocation list has the certificate only on hold")]
     Hold,
 }
@@ -74,7 +74,7 @@ impl Anchor {
     /// The largest revocation list that is read, in bytes.
     pub const MAX_CRL_BYTES: usize = 65_535;
 
-    /// That this authority, which issued this certificate, has revoked it for good, as its list says. Both are DER.
+    /// That this CA, which issued this certificate, has revoked it permanently, as its list says. Both are DER.
     ///
     /// # Errors
     ///
@@ -101,7 +101,7 @@ impl Anchor {
 }
 
 struct List<'a> {
-    /// What the authority signed, with its tag and length.
+    /// What the CA signed, with its tag and length.
     signed: &'a [u8],
     algorithm: &'a [u8],
     signature: &'a [u8],
@@ -139,7 +139,7 @@ impl<'a> List<'a> {
         Ok(Self { signed: signed.whole, algorithm, signature, issuer, entries, extensions })
     }
 
-    /// That the certificate with this serial number is revoked for good.
+    /// That the certificate with this serial number is revoked permanently.
     fn find(mut self, serial: &[u8]) -> Result<(), CrlError> {
         // A part of a list is as good here, unless it speaks of others' certificates.
         let is_known = |extension: &Extension<'_>| match extension.oid {
@@ -171,7 +171,7 @@ impl<'a> List<'a> {
     }
 }
 
-/// Whether a distribution point's list has certificates of other authorities ([4], RFC 5280 §5.2.5), or can't be read.
+/// Whether a distribution point's list has certificates of other CAs ([4], RFC 5280 §5.2.5), or can't be read.
 fn is_indirect(point: &[u8]) -> bool {
     let parts = sequence(point).and_then(Reader::all);
     parts.map_or(true, |parts| parts.iter().any(|part| part.tag == 0x84))

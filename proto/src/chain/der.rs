@@ -1,4 +1,4 @@
-//! DER (X.690), as far as certificates take it: what lies within a value is read only when somebody asks.
+//! DER (X.690), as far as certificates need it: a value's content is parsed only on demand.
 //!
 //! The parser x509-cert reads a certificate whole, and refuses values that no rule here asks for.
 

@@ -1,4 +1,4 @@
-//! Why a certificate does not convince.
+//! Why a certificate chain is rejected.
 
 use crate::ids::Timestamp;
 
@@ -81,7 +81,7 @@ pub enum Error {
         /// The OID that it has.
         found: String,
     },
-    /// A key's bytes are no Ed25519 key in its one encoding (RFC 8032 §5.1.2).
+    /// A key's bytes are no Ed25519 key in its canonical encoding (RFC 8032 §5.1.2).
     #[error("{found} is not the encoding of an Ed25519 key")]
     Key {
         /// Its bytes in hexadecimal, the first 64 of them.
@@ -163,7 +163,7 @@ pub enum Error {
         /// The subjects of the anchors.
         anchors: Vec<String>,
     },
-    /// The path from the signer's certificate to an anchor does not hold.
+    /// The path from the signer's certificate to an anchor does not verify.
     #[error("the certificates do not lead to trust anchor {anchor:?}: {problem}{}", explained(problem))]
     Path {
         /// The anchor's subject.
@@ -222,8 +222,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether all signatures hold, and an authority may not issue such a certificate: it is bound to other names, or to fewer
-    /// authorities below it.
+    /// Whether all signatures hold, and a CA may not issue such a certificate: it is bound to other names, or to fewer
+    /// CAs below it.
     pub const fn is_forbidden(&self) -> bool {
         use webpki::Error::{NameConstraintViolation, PathLenConstraintViolated};
         matches!(

@@ -1,7 +1,8 @@
-//! Level 1: what servers took before clusters had levels, and still have to agree on until theirs is raised.
+//! The validation rules of feature level 1: what servers accepted before clusters had levels, and must still agree on
+//! until their level is raised.
 //!
-//! Nothing here may change. Two parsers read each certificate, x509-cert and rustls-webpki, and what one of them refuses does
-//! not count. rustls-webpki looks for the path, and knows no constraints on mail addresses.
+//! Nothing here may change. Two parsers read each certificate, x509-cert and rustls-webpki, and what one of them
+//! refuses is rejected. rustls-webpki looks for the path, and knows no constraints on mail addresses.
 
 mod anchor;
 mod certificate;

@@ -1,4 +1,4 @@
-//! Names of people and authorities (RFC 5280 §4.1.2.4), as they came: each is the DER of an RDNSequence.
+//! Names of people and CAs (RFC 5280 §4.1.2.4), as they came: each is the DER of an RDNSequence.
 
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::asn1::Any;

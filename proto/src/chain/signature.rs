@@ -8,8 +8,8 @@ use super::Error;
 use super::der::{INTEGER, OBJECT_IDENTIFIER, Reader, sequence};
 use super::fields::{Fields, PublicKey};
 
-/// The signatures that count. ECDSA with a hash of another size than the curve's serves CAs that sign so; RSA without parameters
-/// serves those that leave out the NULL. RSA has 2048 to 8192 bits.
+/// The signatures that count. ECDSA with a hash of another size than the curve's serves CAs that sign so; RSA without
+/// parameters serves those that leave out the NULL. RSA has 2048 to 8192 bits.
 const ALGORITHMS: &[&dyn SignatureVerificationAlgorithm] = &[
     webpki::ring::ED25519,
     webpki::ring::ECDSA_P256_SHA256,

@@ -1,3 +1,5 @@
+//! Why an evidence log is rejected.
+
 use crate::ids::Digest;
 use crate::{cbor, cose, merkle, threshold};
 

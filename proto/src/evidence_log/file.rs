@@ -1,4 +1,4 @@
-//! Records one after the other: read from a file that may say anything, or written to one.
+//! Reads records sequentially from an untrusted file, and writes them.
 
 use std::io::{self, Read, Write};
 

@@ -1,4 +1,4 @@
-//! What came of verifying a log.
+//! The result of verifying a log.
 
 use super::Header;
 use crate::ids::{Digest, ExchangeId, Timestamp};
@@ -111,8 +111,8 @@ pub struct Counts {
     pub evidence: u64,
     /// Leaves whose signed statements were dropped.
     pub dropped: u64,
-    /// Of them, those with neither the votes of a quorum nor a token, behind the log that a quorum has signed: nothing signed speaks for
-    /// them.
+    /// Of them, those with neither the votes of a quorum nor a token, behind the log that a quorum has signed: nothing
+    /// signed speaks for them.
     pub unproven: u64,
     /// Tokens.
     pub tokens: u64,

@@ -1,25 +1,26 @@
-//! The evidence log of a node as a file: what an auditor takes away, and verifies without the cluster.
+//! The evidence log of a server as a file: what an auditor takes away, and verifies without the cluster.
 //!
-//! The file has the ledger's shape, entry by entry: a certificate for each leaf would repeat the votes of its whole entry.
+//! The file has the ledger's shape, entry by entry: a quorum certificate for each leaf would repeat the votes of its
+//! whole entry.
 //!
 //! # Specification
 //!
 //! The file is a CBOR sequence (RFC 8742) of byte strings, each of which holds one record:
 //!
-//! 1. one [`Header`]: of which cluster, which node, from where to where;
-//! 2. for each entry of the node's ledger an [`Entry`]: its leaves, the log after them, and the votes that the node has; and
-//!    right behind it, for each of its leaves, a [`LeafRecord`]: what persons signed, and the token, as far as the node has
-//!    them;
+//! 1. one [`Header`]: of which cluster, which server, from where to where;
+//! 2. for each entry of the server's ledger an [`Entry`]: its leaves, the log after them, and the votes that the server
+//!    has; and right after it, for each of its leaves, a [`LeafRecord`]: what persons signed, and the token, as far as
+//!    the server has them;
 //! 3. one [`End`]: how far it goes, and the digest of all before it.
 //!
-//! A file without an end is the beginning of one: an export that was interrupted goes on behind its last whole entry.
+//! A file without an end is the beginning of one: an export that was interrupted resumes after its last whole entry.
 //!
 //! # Guarantees
 //!
-//! - Records come out in this order or not at all, in memory that is bounded by the largest record, whatever the file says
-//!   ([`Reader`]; hostile targets `evidence-log` and `evidence-record`).
-//! - What comes to an end is what was written: nothing is missing, nothing was changed ([`Reader::next`]; test
-//!   `a_damaged_file_has_no_end`). That what was written is *true* is for [`Verifier`] to say.
+//! - Records come out in this order or not at all, in memory that is bounded by the largest record, whatever the file
+//!   says ([`Reader`]; hostile targets `evidence-log` and `evidence-record`).
+//! - A file with a valid end record is what was written: nothing is missing, nothing was changed ([`Reader::next`];
+//!   test `a_damaged_file_has_no_end`). That what was written is *true* is for [`Verifier`] to say.
 
 mod error;
 mod file;

@@ -379,7 +379,7 @@ impl Record {
         }
     }
 
-    /// Parses the one encoding of a record.
+    /// Parses the canonical encoding of a record.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! That no exchange is decided twice.
+//! Checks that no exchange is decided twice.
 
 use super::verifier::Verifier;
 use super::{Check, Location};

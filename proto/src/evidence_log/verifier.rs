@@ -2,25 +2,26 @@
 //!
 //! # Specification
 //!
-//! | what | holds if |
+//! | what | is valid if |
 //! |---|---|
 //! | order | sequences follow one another, times never go back, a leaf of round 1 has its entry's time |
 //! | tree | the leaves make the size and root that each entry says (RFC 9162) |
 //! | votes | each is a member's, of the epoch's view, signed, on this entry, for just the leaves that it is said to be for |
-//! | statements | NRO and evidence are those that the leaf names, and hold at its time, as for a judge; Released was recorded before the deadline, Expired not before deadline and grace. They are missing only where the view lets them be dropped, and by now |
+//! | statements | NRO and evidence are those that the leaf names, and are valid at its time, as for a judge; Released was recorded before the deadline, Expired not before deadline and grace. They are missing only where the view lets them be dropped, and by now |
 //! | acknowledgements | each is a member's, signed, of this leaf |
 //! | token | it is the cluster's, for this exchange and verdict |
 //! | once | an exchange has one leaf in each round, rounds follow one another, and it has tokens for one verdict at most |
 //!
-//! A leaf without a certificate, a token or both is no fault: a node that took a snapshot has no votes of before, and a token is
-//! made when somebody asks for it. They are counted, and so are those for which nothing signed speaks at all. A vote of a member whose log has another root is no fault of this log,
-//! and is noted.
+//! A leaf without a quorum certificate, a token or both is no fault: a server that took a snapshot has no earlier
+//! votes, and a token is made when somebody asks for it. They are counted, and so are those that no signature supports
+//! at all. A vote of a member whose log has another root is no fault of this log, and is noted.
 //!
 //! # Guarantees
 //!
-//! Any change of any field of any record is found, unless what it says is true as well (`tests/promises/evidence_log.rs`:
-//! `no_changed_field_passes`). Memory: 48 bytes for each leaf, to see that no exchange is decided twice, unless the
-//! caller takes them away ([`Verifier::take_seen`]); and a bounded number of findings.
+//! Any change of any field of any record is found, unless what it says is true as well
+//! (`tests/promises/evidence_log.rs`: `no_changed_field_passes`). Memory: 48 bytes for each leaf, to see that no
+//! exchange is decided twice, unless the caller takes them away ([`Verifier::take_seen`]); and a bounded number of
+//! findings.
 
 use std::collections::HashMap;
 
@@ -384,8 +385,8 @@ impl<'t> Verifier<'t> {
         }
     }
 
-    /// Says that nothing more comes, and that all tokens were verified. `now` is the time of whoever verifies: the log's maker could
-    /// say that statements were dropped at any other.
+    /// Says that nothing more comes, and that all tokens were verified. `now` is the time of whoever verifies: the
+    /// log's maker could say that statements were dropped at any other.
     pub fn finish(mut self, now: Timestamp) -> Verified {
         let seen = self.take_seen();
         self.check_once(seen);

@@ -45,8 +45,8 @@ pub struct ConsistencyProof {
 }
 
 impl ConsistencyProof {
-    /// That the tree with root `new_root` begins with the leaves of the tree with root `old_root`, at this proof's sizes
-    /// (RFC 9162 §2.1.4.2).
+    /// That the tree with root `new_root` begins with the leaves of the tree with root `old_root`, at this proof's
+    /// sizes (RFC 9162 §2.1.4.2).
     ///
     /// Refused for an empty older tree ([`Error::FromEmpty`]): whoever starts from nothing needs no proof.
     pub fn verify(&self, old_root: &Digest, new_root: &Digest) -> Result<(), Error> {

@@ -1,8 +1,8 @@
-//! The age v1 header with exactly one stanza, in its one encoding.
+//! The age v1 header with exactly one stanza, in its canonical encoding.
 //!
-//! The `age` crate reads headers with any number of stanzas, without a limit, and writes none without a random
-//! "grease" stanza beside the recipient's. So reading and writing the header is done here; the crate still checks
-//! the MAC and does all of the payload.
+//! The `age` crate reads headers with any number of stanzas, without a limit, and writes none without a random "grease"
+//! stanza beside the recipient's. So reading and writing the header is done here; the crate still checks the MAC and
+//! does all of the payload.
 
 use std::io::{BufRead, Read as _};
 

@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! A **container** is the 8 bytes [`MAGIC`], the length of a header as four big-endian bytes (at most
-//! [`MAX_HEADER`]), the header (the NRO and its chain, opaque here), and to its end the **body**, which alone is
-//! what the NRO calls the sealed mail.
+//! A **container** is the 8 bytes [`MAGIC`], the length of a header as four big-endian bytes (at most [`MAX_HEADER`]),
+//! the header (the NRO and its chain, opaque here), and to its end the **body**, which alone is what the NRO calls the
+//! sealed mail.
 //!
 //! The body is an age v1 file (<https://age-encryption.org/v1>) whose header holds exactly one stanza:
 //!
@@ -15,23 +15,23 @@
 //!
 //! EXCHANGE is the exchange id and LOCKDIGEST the SHA-256 of the lock, both in unpadded base64url (RFC 4648 §5). The
 //! lock is the [`Locked`](crate::lock::Locked) file key, for the message
-//! [`Message::released`](crate::threshold::Message::released) of this exchange. A copy is the same lock, sealed by
-//! HPKE (RFC 9180, base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305) to a party's
+//! [`Message::released`](crate::threshold::Message::released) of this exchange. A copy is the same lock, sealed by HPKE
+//! (RFC 9180, base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305) to a party's
 //! [`SealingKey`]: the encapsulated key (32), then the ciphertext (96); `info` is "fairpost/cmp2/v1" || exchange id
 //! (32 bytes), and the associated data is empty.
 //!
-//! The plaintext is a salt of 32 random bytes, then the mail, byte for byte. The terms commit to SHA-256 of both.
-//! A last chunk of 64 KiB that decrypts also as one that is not the last is garbage.
+//! The plaintext is a salt of 32 random bytes, then the mail, byte for byte. The terms commit to SHA-256 of both. A
+//! last chunk of 64 KiB that decrypts also as one that is not the last is garbage.
 //!
-//! Before anybody signs, [`inspect`] checks the stanza, and in CMP2 [`Stanza::lock_for`] the party's own copy. When
-//! the token is there, [`open`] writes the mail. A body that passed the inspection and then does not open to what
-//! the terms commit to is [`Garbage`], which together with NRO, lock and token is a proof of fraud.
+//! Before anybody signs, [`inspect`] checks the stanza, and in CMP2 [`Stanza::lock_for`] the party's own copy. Once the
+//! token exists, [`open`] writes the mail. A body that passed the inspection and then does not open to what the terms
+//! commit to is [`Garbage`], which together with NRO, lock and token is a proof of fraud.
 //!
 //! # Relies on
 //!
-//! - The caller of [`open`] has verified the token for this exchange's release message, and the body's digest
-//!   against the NRO: only then does [`Garbage`] accuse the sender.
-//! - The caller hands nothing on that [`open`] wrote, until it has returned `Ok`.
+//! - The caller of [`open`] has verified the token for this exchange's release message, and the body's digest against
+//!   the NRO: only then does [`Garbage`] accuse the sender.
+//! - The caller passes nothing on that [`open`] wrote, until it has returned `Ok`.
 //!
 //! # Guarantees
 //!

@@ -25,13 +25,13 @@ pub struct Opened {
 ///
 /// `lock` is the stanza's ([`Stanza::lock_in_the_open`], [`Stanza::lock_for`], or what a party disclosed of it), and
 /// `token` is the cluster's for the release of this exchange, which the caller has verified. Until this returns `Ok`,
-/// nothing that it wrote may be handed on.
+/// nothing that it wrote may be forwarded.
 ///
 /// # Errors
 ///
 /// [`Error::Garbage`] if the sender sealed something else than the terms say. [`Error::OtherLock`] if `lock` is not the
-/// stanza's, and those of [`inspect`](super::inspect), [`Error::Read`] and [`Error::Write`], none of which say
-/// anything about the sender.
+/// stanza's, and those of [`inspect`](super::inspect), [`Error::Read`] and [`Error::Write`], none of which say anything
+/// about the sender.
 pub fn open<R: Read, W: Write>(
     body: R,
     lock: &Locked,

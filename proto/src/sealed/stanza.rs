@@ -1,4 +1,4 @@
-//! The one stanza of a sealed mail: everything about it that can be checked before the token is there.
+//! The one stanza of a sealed mail: everything about it that can be checked before the token exists.
 
 use std::io::{BufReader, Read};
 

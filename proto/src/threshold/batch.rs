@@ -2,8 +2,8 @@
 //!
 //! # Specification
 //!
-//! Tokens T of messages with hashes H under one key PK are checked together, each with a random weight r, odd and
-//! of 64 bits, by one equation of pairings (the small-exponents test of Bellare, Garay and Rabin, EUROCRYPT 1998):
+//! Tokens T of messages with hashes H under one key PK are checked together, each with a random weight r, odd and of 64
+//! bits, by one equation of pairings (the small-exponents test of Bellare, Garay and Rabin, EUROCRYPT 1998):
 //!
 //! ```text
 //! e(PK, sum of r H) = e(P, sum of r T)          P the generator of G1

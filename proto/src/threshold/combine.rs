@@ -1,4 +1,4 @@
-//! From `q` shares to the token.
+//! Combines `q` signature shares into the token.
 
 use std::collections::BTreeSet;
 

@@ -1,15 +1,15 @@
-//! The algebra of a key that nobody deals alone: polynomials in two variables, commitments to them, and their sums.
+//! The algebra of distributed key generation: polynomials in two variables, commitments to them, and their sums.
 //!
-//! Rows of commitments are computed with small multiples: with 64 members each member checks 43 rows of 43 coefficients, which
-//! would take many seconds with multiplications in the field.
+//! Rows of commitments are computed with small multiples: with 64 members each member checks 43 rows of 43
+//! coefficients, which would take many seconds with multiplications in the field.
 //!
 //! # Specification
 //!
-//! A **dealing** is a random symmetric polynomial P(x, y) of degree `q - 1` in each variable. Its commitment is the list
-//! of its coefficients times the generator of G1: that of xⁱyʲ, i ≤ j, stands at place j(j + 1)/2 + i. The **row** of the
-//! member with index `i` is P(i + 1, y), a polynomial in one variable; with the commitment everybody can tell whether a
-//! row is the right one. The key is the sum of P(0, 0) over the dealings, and the share of member `i` the sum of
-//! P(i + 1, 0). The commitment to that key is the sum of the commitments' rows at 0.
+//! A **dealing** is a random symmetric polynomial P(x, y) of degree `q - 1` in each variable. Its commitment is the
+//! list of its coefficients times the generator of G1: that of xⁱyʲ, i ≤ j, is at position j(j + 1)/2 + i. The **row**
+//! of the member with index `i` is P(i + 1, y), a polynomial in one variable; with the commitment everybody can tell
+//! whether a row is the right one. The key is the sum of P(0, 0) over the dealings, and the share of member `i` the sum
+//! of P(i + 1, 0). The commitment to that key is the sum of the commitments' rows at 0.
 //!
 //! A row is encoded as its `q` coefficients, 32 bytes each, big-endian, the constant first.
 //!

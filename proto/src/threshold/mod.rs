@@ -1,19 +1,19 @@
 //! The cluster's threshold key: shares of it sign a few kinds of message, and `q` shares make a token.
 //!
-//! Shares are uncompressed because taking a root and checking the group for each share costs more than combining them. The group
-//! is checked once, for the token, and for single shares only where the token is wrong.
+//! Shares are uncompressed because taking a root and checking the group for each share costs more than combining them.
+//! The group is checked once, for the token, and for single shares only where the token is wrong.
 //!
 //! # Specification
 //!
 //! BLS signatures on BLS12-381 (draft-irtf-cfrg-bls-signature-05, minimal public-key size), ciphersuite
-//! `BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_`: public keys are 48 bytes (compressed G1), signatures are
-//! 96 bytes (compressed G2), both in the ZCash encoding that the draft's appendix describes. Shares, which only
-//! members send each other, are 192 bytes: the same points, uncompressed.
+//! `BLS_SIG_BLS12381G2_XMD:SHA-256_SSWU_RO_NUL_`: public keys are 48 bytes (compressed G1), signatures are 96 bytes
+//! (compressed G2), both in the ZCash encoding that the draft's appendix describes. Shares, which only members send
+//! each other, are 192 bytes: the same points, uncompressed.
 //!
-//! The secret key is the value at 0 of a polynomial of degree `q - 1` over the scalar field. The member with
-//! index `i` (counted from 0) holds its value at `i + 1`. A [`Commitment`] is the list of the polynomial's `q`
-//! coefficients times the generator of G1, the constant first: from it anybody computes the [`PublicKey`] and
-//! the key that verifies each member's shares. A [`Token`] is the Lagrange interpolation at 0 of `q` shares.
+//! The secret key is the value at 0 of a polynomial of degree `q - 1` over the scalar field. The member with index `i`
+//! (counted from 0) holds its value at `i + 1`. A [`Commitment`] is the list of the polynomial's `q` coefficients times
+//! the generator of G1, the constant first: from it anybody computes the [`PublicKey`] and the key that verifies each
+//! member's shares. A [`Token`] is the Lagrange interpolation at 0 of `q` shares.
 //!
 //! What a share may sign is the closed enum [`Message`], and nothing else.
 //!

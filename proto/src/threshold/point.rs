@@ -44,8 +44,8 @@ fn point_error(what: &'static str, bytes: &[u8], fault: BLST_ERROR) -> Error {
     }
 }
 
-/// Whether `signature` signs `message` under `key`, which is not checked again; nor is the signature, unless its group is
-/// to be checked.
+/// Whether `signature` signs `message` under `key`, which is not checked again; nor is the signature, unless its group
+/// is to be checked.
 fn verifies(key: &G1Affine, message: &[u8], signature: &G2Affine, check_group: bool) -> bool {
     let key = min_pk::PublicKey::from(*key.as_ref());
     let signature = min_pk::Signature::from(*signature.as_ref());

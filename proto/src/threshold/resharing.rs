@@ -1,20 +1,21 @@
-//! New shares of a key that there is: old shares are dealt on, each to all, and nobody ever holds the key.
+//! Resharing of an existing key: each old share is dealt to all new members, and nobody ever holds the key.
 //!
 //! # Specification
 //!
-//! The key is F(0) of a polynomial F of degree `q - 1`, and the old member with index `i` has the share F(i + 1). `q` of
-//! the old members each make a [dealing](super::DealingCommitment) Pᵢ for the new threshold `q'`, whose constant Pᵢ(0, 0) is
-//! their share. With λᵢ, the Lagrange weight of `i + 1` among these `q` at 0, the new polynomial is the sum of
-//! λᵢ Pᵢ(x, 0): its value at 0 is F(0), and the new member with index `j` has its value at `j + 1`. The new commitment is the
-//! same sum over the commitments' rows at 0.
+//! The key is F(0) of a polynomial F of degree `q - 1`, and the old member with index `i` has the share F(i + 1). `q`
+//! of the old members each make a [dealing](super::DealingCommitment) Pᵢ for the new threshold `q'`, whose constant
+//! Pᵢ(0, 0) is their share. With λᵢ, the Lagrange weight of `i + 1` among these `q` at 0, the new polynomial is the sum
+//! of λᵢ Pᵢ(x, 0): its value at 0 is F(0), and the new member with index `j` has its value at `j + 1`. The new
+//! commitment is the same sum over the commitments' rows at 0.
 //!
 //! # Guarantees
 //!
 //! - The public key stays, and any `q'` new shares make its tokens ([`reshared_commitment`]; test
 //!   `new_shares_make_the_old_keys_tokens`).
-//! - Old shares and new ones lie on polynomials that have nothing but the key in common, as long as one of the `q` dealers is
-//!   honest: together they make no token, unless there are enough of one kind (test `old_and_new_shares_make_no_token`).
-//! - Who deals anything but its share is found out by all (test `who_deals_something_else_is_named`).
+//! - Old shares and new ones lie on polynomials that have nothing but the key in common, as long as one of the `q`
+//!   dealers is honest: together they make no token, unless there are enough of one kind (test
+//!   `old_and_new_shares_make_no_token`).
+//! - A member that deals anything but its share is detected by all (test `who_deals_something_else_is_named`).
 
 use std::collections::BTreeMap;
 
@@ -26,13 +27,13 @@ use super::combine::{check_distinct, lagrange_at_zero};
 use super::dealing::encode;
 use super::{Commitment, DealingCommitment, Error, KeyShare, Row};
 
-/// The commitment to the new shares that these dealings make, each with its dealer's old index. `old` is the commitment to the
-/// old ones.
+/// The commitment to the new shares that these dealings make, each with its dealer's old index. `old` is the commitment
+/// to the old ones.
 ///
 /// # Errors
 ///
-/// - [`Error::Dealings`] unless there are as many as old shares make a token; [`Error::DuplicateIndex`] if two are of one
-///   member.
+/// - [`Error::Dealings`] unless there are as many as old shares make a token; [`Error::DuplicateIndex`] if two are of
+///   one member.
 /// - [`Error::WrongConstant`] if one is not of its dealer's share.
 /// - [`Error::Threshold`] if they are for different thresholds.
 /// - [`Error::Identity`] if they cancel out, which no dealer can bring about while one other is honest.

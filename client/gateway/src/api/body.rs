@@ -1,4 +1,4 @@
-//! What comes with a request, whole and within its limit.
+//! Reads a request's body completely, within its size limit.
 
 use std::io::{Read as _, Seek as _, Write as _};
 

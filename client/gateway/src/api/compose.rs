@@ -1,9 +1,9 @@
-//! A mail out of the fields that a program gives.
+//! Composes a MIME message from the fields of a JSON request.
 //!
 //! # Guarantees
 //!
-//! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to the header
-//!   (`line_breaks_add_no_header_lines`).
+//! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to
+//!   the header (`line_breaks_add_no_header_lines`).
 //! - The same fields and the same [`RequestSeed`] make the same bytes (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
@@ -31,7 +31,6 @@ use crate::model::{Delay, domain};
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
 const LONGEST_TEXT: usize = 900;
-/// The most attachments.
 const MOST_ATTACHMENTS: usize = 100;
 
 /// So many bytes are 76 characters of base64, the longest line (RFC 2045 §6.8).

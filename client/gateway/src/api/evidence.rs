@@ -1,4 +1,4 @@
-//! The files that prove what became of a mail.
+//! Serves a mail's proofs, delivery certificates, sealed part and opening.
 
 use std::io::Read as _;
 

@@ -1,20 +1,21 @@
-//! `Idempotency-Key`: whoever is not sure whether a request has arrived sends it again, and it is done once.
+//! `Idempotency-Key`: a client that is not sure whether a request has arrived can retry it, and it is executed once.
 //!
 //! # Specification
 //!
 //! | the same key comes again | answer |
 //! |---|---|
 //! | with the same request, which was answered | that answer, for a day, with `Idempotent-Replayed: true` |
-//! | with the same request, which is under way | 409 `request_under_way` |
+//! | with the same request, which is in progress | 409 `request_under_way` |
 //! | with another request | 422 `idempotency_key_reused` |
 //!
-//! Only what was done is kept. A request that was refused can be sent again, corrected or not.
+//! Only successful responses are stored. A request that was refused can be sent again, corrected or not.
 //!
 //! # Guarantees
 //!
-//! - If the gateway dies while a request is under way, the next one with its key does the same work to the same bytes: both are given one
-//!   [`RequestSeed`], of which all is made that is random or depends on the time. So sealing knows the mail again.
-//! - The keys are in the database: any gateway gives the answer.
+//! - If the gateway dies while a request is in progress, the next one with its key does the same work to the same
+//!   bytes: both get the same [`RequestSeed`], from which everything random or time-dependent is derived. So sealing
+//!   recognizes the mail as a duplicate.
+//! - The keys are in the database: any gateway can replay the response.
 
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
@@ -30,7 +31,7 @@ use super::problem::{Code, Problem};
 use crate::Gateway;
 use crate::model::Owner;
 
-/// How long a request may be under way. After that its gateway is taken for dead.
+/// How long a request may be in progress. After that its gateway is taken for dead.
 pub(super) const LEASE: Span = Span::from_seconds(60);
 /// The longest key.
 const LONGEST: usize = 255;
@@ -87,7 +88,8 @@ enum Known {
     Done(ApiResponse),
 }
 
-/// Does `work`, or gives the answer that the same request with the same key had. `request` is a digest of all that makes the request.
+/// Does `work`, or gives the answer that the same request with the same key had. `request` is a digest of all that
+/// makes the request.
 pub(super) async fn once(
     gateway: &Gateway,
     owner: &Owner,
@@ -114,7 +116,8 @@ pub(super) async fn once(
     Ok(worked?.into_response())
 }
 
-/// What the request is called in the database. Keys of one owner share their idempotency keys, so that a program may change its key in between.
+/// What the request is called in the database. Keys of one owner share their idempotency keys, so that a program may
+/// change its key in between.
 fn name(owner: &Owner, key: &HeaderValue) -> Result<String, Problem> {
     match key.to_str() {
         Ok(key) if (1..=LONGEST).contains(&key.len()) => Ok(format!("{owner} {key}")),

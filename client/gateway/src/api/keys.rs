@@ -1,8 +1,8 @@
-//! The keys with which customers' programs call the HTTP API.
+//! The API keys with which customers' programs call the HTTP API.
 //!
 //! # Guarantees
 //!
-//! - Of a key only a hash is stored: whoever reads the database can't call the API (`only_a_hash_of_a_key_is_stored`).
+//! - Only a hash of a key is stored: whoever reads the database can't call the API (`only_a_hash_of_a_key_is_stored`).
 //! - A key is for the mails of one address, or of one domain, of this provider's customers ([`Owner`]).
 //! - A key that was removed is refused from then on, on all gateways.
 
@@ -17,7 +17,6 @@ use crate::store::{self, Database};
 
 /// What the secret of a key begins with, so that scanners for leaked secrets know it.
 const PREFIX: &str = "fp_";
-/// The longest name.
 const LONGEST_NAME: usize = 100;
 /// The last use is noted to the hour: each request would write to the database otherwise.
 const HOUR: fairpost::Span = fairpost::Span::from_seconds(3600);

@@ -1,22 +1,23 @@
-//! HTTP for those who send from their own software, and webhooks.
+//! The HTTP API for applications.
 //!
 //! # Specification
 //!
 //! | part | its job |
 //! |---|---|
-//! | `submit`, `batch` | takes mails, as fields or whole, for one recipient or several |
-//! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; gives certificates and proofs; counts |
-//! | `webhooks`, `events` | manages the endpoints that hear what becomes of mails; lists and resends that |
+//! | `submit`, `batch` | accepts mails, as JSON fields or complete messages, for one recipient or several |
+//! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; serves delivery certificates and proofs; reports usage |
+//! | `webhooks`, `events` | manages webhook endpoints; lists and resends events |
 //! | [`keys`] | says whose mails a program may send and see |
-//! | `idempotency` | does a request once that comes twice |
+//! | `idempotency` | makes retries safe with `Idempotency-Key` |
 //! | `openapi` | `/v1/openapi.json` |
 //!
-//! It speaks plain HTTP: the provider's web server stands in front of it with TLS.
+//! It speaks plain HTTP: the provider's reverse proxy terminates TLS.
 //!
 //! # Guarantees
 //!
-//! - A mail comes in by [`certify`](crate::certify::certify) as one from a mail program does, and once that is answered it is stored.
-//! - A key sees its owner's mails. Of others it does not learn that they are there (`others_mails_are_not_found`).
+//! - A mail goes through [`certify`](crate::certify::certify) like one from a mail program, and is stored before the
+//!   response is sent.
+//! - A key sees its owner's mails. It does not learn that others exist (`others_mails_are_not_found`).
 
 mod batch;
 mod body;
@@ -242,8 +243,8 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
 }
 
-/// What was begun is finished, though whoever asked has gone: else the next request with the same idempotency key would have to wait.
-/// Each answer has a request id, which stands in all that the request logs.
+/// What was begun is finished, though whoever asked has gone: else the next request with the same idempotency key would
+/// have to wait. Each answer has a request id, which stands in all that the request logs.
 async fn finish(request: Request, next: Next) -> Response {
     let id = format!("req_{}", crate::model::random_id());
     let span = tracing::info_span!("request", id);

@@ -1,4 +1,4 @@
-//! The OpenAPI description, made from the code: from the functions that answer, and from the table of routes.
+//! The OpenAPI description, generated from the handlers and the route table.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

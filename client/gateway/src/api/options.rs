@@ -1,4 +1,4 @@
-//! A mail's options as the API takes them.
+//! A mail's options as the API accepts them.
 
 use std::collections::BTreeMap;
 use std::fmt;

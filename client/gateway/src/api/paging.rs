@@ -1,4 +1,4 @@
-//! `limit` and `cursor`, as all lists take them.
+//! Cursor pagination: the `limit` and `cursor` parameters of all lists.
 
 use super::problem::Problem;
 use crate::store::listing::Cursor;
@@ -28,7 +28,7 @@ impl Page {
         Ok(Self { limit, after: after.transpose()? })
     }
 
-    /// One more than is shown, which tells whether the list goes on.
+    /// One more than is shown, which tells whether the list continues.
     pub(super) const fn rows(&self) -> u32 {
         self.limit + 1
     }

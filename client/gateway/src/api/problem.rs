@@ -1,6 +1,6 @@
-//! What went wrong, as programs read it: `application/problem+json` (RFC 9457).
+//! Error responses: `application/problem+json` (RFC 9457).
 //!
-//! A program decides by `code`, which stays; a person reads `detail`, which says what is wrong and what to do.
+//! A program branches on `code`, which is stable. A person reads `detail`, which says what is wrong and what to do.
 
 use axum::Json;
 use axum::extract::Path;

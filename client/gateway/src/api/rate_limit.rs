@@ -1,4 +1,4 @@
-//! How much one key may ask for: so many requests at once, and so many each minute after that.
+//! The rate limit of each API key: a burst, then a steady number of requests a minute.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};

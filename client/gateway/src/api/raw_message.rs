@@ -1,4 +1,4 @@
-//! A whole mail (RFC 5322) that a program hands in.
+//! A complete message (RFC 5322) that a program submits.
 
 use std::io::{Read as _, Seek as _, Write as _};
 
@@ -15,7 +15,8 @@ use crate::model::domain;
 /// The longest header that is read, in bytes.
 const LONGEST_HEADER: u64 = 1 << 20;
 
-/// Who sends this mail, and the mail with a date and a Message-ID, which a mail program's server adds where they are missing.
+/// Who sends this mail, and the mail with a date and a Message-ID, which a mail program's server adds where they are
+/// missing.
 pub(super) fn read(mut mail: Spool, attempt: &RequestSeed) -> Result<(Address, Spool), Problem> {
     let mut start = Vec::new();
     (&mut mail).take(LONGEST_HEADER).read_to_end(&mut start).map_err(Problem::internal)?;

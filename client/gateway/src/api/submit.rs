@@ -1,4 +1,4 @@
-//! Handing mails in.
+//! `POST /v1/mails`: submits a mail.
 
 use axum::Extension;
 use axum::body::Body;

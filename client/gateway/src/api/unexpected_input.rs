@@ -1,4 +1,4 @@
-//! Refuses input that a route would ignore: whoever sends it believes that it has an effect.
+//! Rejects input that a route would ignore, because its sender expects it to have an effect.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;

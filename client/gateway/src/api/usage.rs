@@ -1,4 +1,4 @@
-//! How much a customer has sent.
+//! Reports a customer's usage.
 
 use axum::extract::State;
 use axum::http::Uri;

@@ -1,4 +1,4 @@
-//! The endpoints at which customers' programs want to hear what becomes of their mails.
+//! Manages customers' webhook endpoints.
 
 use axum::body::Body;
 use axum::extract::{Path, State};

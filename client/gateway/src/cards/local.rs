@@ -1,4 +1,4 @@
-//! Cards that the provider was given, as files in a folder.
+//! Cards that the provider was given, as files in a local directory.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -1,33 +1,37 @@
-//! Cards: this provider's customers' for others, and other providers' for this gateway. With a recipient's card a mail is sealed under CMP2,
-//! and only the recipient and the sender can read it.
+//! Looks up recipients' cards (their certified public keys), locally and in other providers' key directories. With a
+//! recipient's card a mail is sealed under CMP2, and only the recipient and the sender can read it.
 //!
 //! # Specification
 //!
-//! Each provider can offer a directory, as OpenPGP's Web Key Directory does. For `ben@example.net` it is asked over HTTPS:
+//! Each provider can offer a directory, as OpenPGP's Web Key Directory does. For `ben@example.net` it is asked over
+//! HTTPS:
 //!
 //! ```text
 //! GET https://fairpost.example.net/.well-known/fairpost/card/HASH?l=ben
-//! HASH: SHA-256 of the whole address in small letters, "ben@example.net", in 64 hexadecimal digits
+//! HASH: SHA-256 of the whole address in lower case, "ben@example.net", in 64 hexadecimal digits
 //! ```
 //!
 //! | answer | means |
 //! |---|---|
-//! | 200 | the card, as `fairpost identity card` prints it. The media type does not count |
+//! | 200 | the card, as `fairpost identity card` prints it. The media type is ignored |
 //! | 404 | there is no card for this address, and the mail may be sealed to the address alone |
-//! | anything else, or none | nobody can tell now |
+//! | anything else, or none | unknown for now |
 //!
-//! A folder of files named after the hashes, on any web server, is a directory. `l`, the part before the @ as it was typed, is for servers
-//! that look further. The hash is of the whole address, so that one server can serve many domains, whatever host name a proxy in front of
-//! it passes on. Redirects are not followed. A card has 64 KiB at most. It is kept for an hour, and that there is none for ten minutes.
+//! Static files named after the hashes, on any web server, are enough. `l`, the part before the @ as it was typed, is
+//! for servers that look up more than the hash. The hash is of the whole address, so that one server can serve many
+//! domains, whatever host name a proxy in front of it passes on. Redirects are not followed. A card has 64 KiB at most.
+//! It is cached for an hour, and a 404 for ten minutes.
 //!
-//! Cards are signed and certified, so a directory is not believed: a card counts if an authority in a cluster's view vouches for its owner.
+//! Cards are signed and certified, so a directory need not be trusted: a card is valid if a CA in a cluster's view
+//! certifies its owner.
 //!
 //! # When a directory does not answer
 //!
-//! Sealing to the address alone, for somebody who has a card, would let the cluster read the mail. Whoever can cut a line could then have mails
-//! sealed so. But most domains have no directory at all, and their mail can't wait. So, as with mail servers' TLS policies (RFC 8461), what was
-//! seen before counts: mails to a domain whose directory has given a good card within 30 days wait for it, and others do not. The
-//! configuration can name a directory; that one is waited for from the first mail on. A provider that gives up its directory answers 404
+//! Sealing to the address alone, for somebody who has a card, would let the cluster read the mail. An attacker who can
+//! block connections could force that downgrade. But most domains have no directory at all, and their mail can't wait.
+//! So, as with mail servers' TLS policies (RFC 8461), the gateway remembers what it has seen: mails to a domain whose
+//! directory has given a valid card within 30 days wait for it, and others do not. The configuration can name a
+//! directory; that one is waited for from the first mail on. A provider that shuts down its directory should answer 404
 //! for a month.
 
 mod local;

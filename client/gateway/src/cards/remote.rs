@@ -1,4 +1,4 @@
-//! Asks other providers' directories.
+//! Queries other providers' card directories, with a cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -71,7 +71,7 @@ impl RemoteDirectories {
         })
     }
 
-    /// The card that the address's provider gives, if it is believed.
+    /// The card that the address's provider gives, if it is trusted.
     pub(super) async fn find(
         &self,
         address: &Address,

@@ -1,4 +1,4 @@
-//! A mail's own header: what it says, and the mail without the lines that servers have put on it.
+//! Parses a mail's header, and strips the fields that mail servers have added.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
 
@@ -9,8 +9,8 @@ use crate::files::Content;
 /// The longest header that is read, in bytes. Postfix takes no line of more than 100 kB.
 const MAX_HEADER: u64 = 1 << 20;
 
-/// The fields that servers put on a mail as it passes them (RFC 5321 §4.4, and what Postfix, Dovecot and filters add), in lower case. They
-/// tell whom else a mail went to, and from where it was sent.
+/// The fields that servers put on a mail as it passes them (RFC 5321 §4.4, and what Postfix, Dovecot and filters add),
+/// in lower case. They tell whom else a mail went to, and from where it was sent.
 const TRACE: &[&str] = &[
     "received",
     "return-path",
@@ -25,7 +25,6 @@ const TRACE: &[&str] = &[
     "x-sasl-id",
 ];
 
-/// A mail's header.
 pub(crate) struct Header {
     /// Each field with its name, as it stands there, with its line ends.
     fields: Vec<(String, Vec<u8>)>,

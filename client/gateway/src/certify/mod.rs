@@ -1,14 +1,14 @@
-//! The one way in: an original of a customer becomes a sealed mail, stored, with what is left to do.
+//! Certifies a customer's mail: seals it, stores it and queues its tasks. LMTP and the HTTP API share this.
 //!
 //! # Guarantees
 //!
-//! - Nobody signs in another's name: the header says the same sender as the login, and one of this provider's domains.
-//! - What servers have put on the mail, and what it has for its sender alone (`Bcc`), is not in what is sealed. Each recipient's is sealed by
-//!   itself.
-//! - The same mail handed in again is the same mail. What makes it the same is its sender, recipient and content, with the Message-ID in it.
-//!   A mail without one is known by how Postfix received it; one from a program, by the program's own key. So two equal mails that
-//!   somebody meant to send are two.
-//! - When a mail is given back, its sealed part, its opening, its link and its tasks are stored and synced.
+//! - Nobody signs in another's name: the header names the same sender as the login, in one of this provider's domains.
+//! - Header fields that servers have added, and those private to the sender (`Bcc`), are not sealed. Each recipient's
+//!   mail is sealed separately.
+//! - Submission is idempotent. A mail is identified by its sender, recipient and content, including the Message-ID. A
+//!   mail without one is identified by how Postfix received it; one from a program, by the program's own key. So two
+//!   equal mails that somebody meant to send remain two.
+//! - When a mail is returned, its sealed part, its opening, its link and its tasks are stored and synced.
 //! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
 //! - The terms of a mail with a second factor name a one-time key, so no other certificate for the address can sign.
 
@@ -74,7 +74,8 @@ impl<M> Original<M> {
 ///
 /// # Errors
 ///
-/// A [`Refusal`], with words for its sender. After one that [is temporary](Refusal::is_temporary) the same may be handed in again.
+/// A [`Refusal`], with words for its sender. After one that [is temporary](Refusal::is_temporary) the same may be
+/// submitted again.
 pub async fn certify(gateway: &Gateway, original: Original<impl Into<Content>>) -> Result<Mail, Refusal> {
     let mut examined = examine(gateway, original).await?;
     let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());

@@ -1,4 +1,4 @@
-//! Looks at a mail before it is sealed: whether it may be, and what is kept of it.
+//! Validates a mail before it is sealed, and extracts what is stored about it.
 
 use std::io::{self, Read as _, Seek as _};
 

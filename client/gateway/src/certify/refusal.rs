@@ -1,4 +1,4 @@
-//! Why a mail is not certified, in words for whoever sent it: they stand in the mail that comes back from Postfix.
+//! Why a mail is not certified, worded for its sender: Postfix quotes the text in its bounce.
 
 use std::io;
 

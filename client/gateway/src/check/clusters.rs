@@ -1,4 +1,4 @@
-//! The clusters: reached from here, and of one mind with this machine's clock and with the provider's authorities.
+//! Whether the clusters are reachable, agree with this machine's clock, and trust the provider's CAs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::{Check, Finding, Level};
 use crate::ca::{self, CaRole};
 use crate::config::{self, Config};
 
-/// A domain that is nobody's (RFC 2606), and that no authority is bound to.
+/// A domain that is nobody's (RFC 2606), and that no CA is bound to.
 const ELSEWHERE: &str = "elsewhere.invalid";
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
@@ -65,7 +65,7 @@ async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, pat
     }
 }
 
-/// Whether the cluster believes whom an authority certifies: all whom it is for, and no others.
+/// Whether the cluster trusts whom a CA certifies: all whom it is for, and no others.
 fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folder: &Path) -> Finding {
     let (check, key) = (Check { name: "authority in the cluster's view", subject: name }, certified.key());
     let at = |domain: &str| ca::is_believed(domain, folder, trust, fairpost::now());

@@ -1,4 +1,4 @@
-//! The database, read without changing it: its schema, its backlog, and whether the gateway's key fits.
+//! The database, read without changing it: its schema, its backlog, and whether the gateway's key decrypts it.
 
 use std::time::Duration;
 

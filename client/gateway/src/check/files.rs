@@ -1,4 +1,4 @@
-//! What the gateway keeps, and who else might read it.
+//! The gateway's keys, CAs and data directory, and who else might read them.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -8,7 +8,7 @@ use super::{Check, Finding, Level, there};
 use crate::vault::Vault;
 use crate::{Config, ca, localhost};
 
-/// An authority whose certificate ends within so many days is to be replaced: clusters that know the next one take a while.
+/// A CA whose certificate ends within so many days is to be replaced: clusters that know the next one take a while.
 const SOON: u64 = 180;
 
 pub(super) async fn look(config: &Config) -> Vec<Finding> {
@@ -69,7 +69,7 @@ fn ends(config: &Config, certified: ca::CaRole, folder: &Path) -> Finding {
     }
 }
 
-/// Whether the folder is there, and is the own one of whoever looks.
+/// Whether the directory is there, and is the own one of whoever looks.
 fn data(config: &Config) -> Finding {
     let name = config.data.display().to_string();
     let check = Check { name: "data", subject: &name };

@@ -1,4 +1,4 @@
-//! What Postfix has look at the gateway's mails on their way back: mostly OpenDKIM, which signs them.
+//! The milters on Postfix's re-injection ports: usually OpenDKIM, which signs the gateway's mails.
 
 use std::time::Duration;
 

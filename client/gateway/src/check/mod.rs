@@ -1,20 +1,21 @@
-//! Finds what is wrong with a configuration, and with what stands around the gateway.
+//! Checks a configuration and the services that the gateway depends on.
 //!
 //! # Specification
 //!
-//! Every check looks at one thing and says what it found: *ok*; a *note*, which need not be wrong; a *warning*, something to be mended in
-//! time; a *failure*, something that keeps the gateway from its work now. Whatever is not *ok* comes with what to do. Nothing is changed.
+//! Every check examines one thing and reports *ok*; a *note*, which need not be a problem; a *warning*, to be fixed
+//! soon; or a *failure*, which keeps the gateway from working now. Every finding but *ok* comes with advice. Nothing is
+//! changed.
 //!
-//! | where | what is looked at |
+//! | where | what is checked |
 //! |---|---|
-//! | `files` | the configuration, keys and their modes, authorities, database and files |
+//! | `files` | the configuration, keys and their modes, CAs, database and files |
 //! | `bucket` | who can read the S3 credentials, and whether they have the permissions to read |
-//! | `clusters` | whether they are reached, and whether this machine's clock agrees |
+//! | `clusters` | whether they are reachable, and whether this machine's clock agrees |
 //! | `services` | texts and logos; whether a seal can be made; whether OpenID providers answer |
-//! | `ports` | whether the gateway serves, or could; whether Postfix takes what it sends |
-//! | `public_urls` | the names in links, and the certificates of the web server before the pages |
-//! | `postfix` | whether its configuration leads mails through the gateway, and not in a circle |
-//! | `milters` | whether what signs the gateway's mails answers, and signs no stranger's |
+//! | `ports` | whether the gateway is listening, or could; whether Postfix accepts what it sends |
+//! | `public_urls` | the host names in links, and the reverse proxy's certificates |
+//! | `postfix` | whether its configuration routes mail through the gateway, without a loop |
+//! | `milters` | whether the DKIM milter answers, and signs no incoming mail |
 
 mod bucket;
 mod clusters;
@@ -44,7 +45,7 @@ pub enum Level {
     Ok,
     /// Worth knowing; it need not be wrong.
     Note,
-    /// To be mended in time.
+    /// To be fixed in time.
     Warning,
     /// It keeps the gateway from its work.
     Failure,
@@ -140,9 +141,8 @@ impl Report {
 /// What to look at.
 #[derive(Clone, Debug)]
 pub struct CheckOptions {
-    /// The gateway's configuration.
     pub config: PathBuf,
-    /// The folder of Postfix's configuration, if it is not Postfix's own choice.
+    /// The directory of Postfix's configuration, if it is not Postfix's own choice.
     pub postfix: Option<PathBuf>,
     /// How long to wait for anybody.
     pub patience: Duration,
@@ -170,7 +170,7 @@ pub async fn run(subject: &CheckOptions) -> Report {
     Report::new(checks)
 }
 
-/// The nearest folder that is there.
+/// The nearest directory that is there.
 fn there(path: &Path) -> &Path {
     path.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new("/"))
 }

@@ -1,4 +1,4 @@
-//! The gateway's own ports, and the one where Postfix takes what it sends.
+//! The gateway's own ports, and Postfix's re-injection port.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};

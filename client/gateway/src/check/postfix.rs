@@ -1,4 +1,4 @@
-//! Whether Postfix leads mails through the gateway, and takes them back without leading them there again.
+//! Whether Postfix routes mail through the gateway, and re-injects it without a loop.
 //!
 //! | module | task |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The names that stand in links, and the web server before the pages.
+//! The host names in links, and the reverse proxy in front of the pages.
 
 use std::time::Duration;
 

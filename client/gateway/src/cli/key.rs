@@ -1,4 +1,4 @@
-//! `fairpost-gateway key`: the keys under which secrets lie in the database.
+//! `fairpost-gateway key`: the keys that encrypt the secrets in the database.
 
 use std::path::PathBuf;
 

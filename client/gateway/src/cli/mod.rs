@@ -1,4 +1,4 @@
-//! Arguments, exit codes, and what all verbs have in common.
+//! Arguments, exit codes, and what all subcommands have in common.
 
 mod api_key;
 mod backup;
@@ -71,7 +71,7 @@ enum Exit {
     Done = 0,
     /// Not done; standard error says why.
     Error = 1,
-    /// Something is to be mended.
+    /// Something is to be fixed.
     Degraded = 2,
     /// The command was not understood (`EX_USAGE` of sysexits.h).
     Usage = 64,

@@ -1,4 +1,4 @@
-//! How things are shown: as text for people, or as JSON for programs (stable, with a version).
+//! The output format: text for people, or JSON for programs (stable and versioned).
 
 use std::io::{self, ErrorKind, Write as _};
 

@@ -1,7 +1,8 @@
 //! The gateway's configuration: one TOML file.
 //!
-//! Relative paths are relative to the file's own folder. An unknown key is an error, so that a typo can't pass for a default. A value
-//! is taken from the environment (`FAIRPOST_GATEWAY_…`, a double underscore between table and key) before the file.
+//! Relative paths are relative to the file's own directory. An unknown key is an error, so that a typo can't pass for a
+//! default. A value is taken from the environment (`FAIRPOST_GATEWAY_…`, a double underscore between table and key)
+//! before the file.
 
 mod profile;
 mod services;
@@ -69,12 +70,12 @@ pub struct Config {
     /// The language of mails and pages where the reader has named none.
     #[serde(default = "default_language")]
     pub language: String,
-    /// The folder for the database and the sealed mails, where they are not elsewhere.
+    /// The directory for the database and the sealed mails, where they are not elsewhere.
     #[serde(default = "default_data")]
     pub data: PathBuf,
     /// `postgres://…`; none: SQLite in `data`. Gateways that share a database share the work.
     pub database: Option<String>,
-    /// `s3://BUCKET?endpoint=URL&region=REGION`; none: a folder in `data`.
+    /// `s3://BUCKET?endpoint=URL&region=REGION`; none: a directory in `data`.
     pub files: Option<String>,
     /// How many days after their deadline mails are removed, with their certificates. Both sides have had them by mail.
     #[serde(default = "default_keep_days")]
@@ -82,10 +83,11 @@ pub struct Config {
     /// The age identity (`age-keygen`) that opens the secrets in the database; mode 0600.
     #[serde(default = "default_keys")]
     pub keys: PathBuf,
-    /// Further age recipients (`age1…`) for whom secrets are encrypted, so that the provider can recover them without `keys`.
+    /// Further age recipients (`age1…`) for whom secrets are encrypted, so that the provider can recover them without
+    /// `keys`.
     #[serde(default)]
     pub recovery: Vec<String>,
-    /// The folder with `ca.crt` and `ca.key` of the authority that certifies customers.
+    /// The directory with `ca.crt` and `ca.key` of the CA that certifies customers.
     #[serde(default = "default_authority")]
     pub authority: PathBuf,
     /// The clusters that decide; new mails go to them by weight.

@@ -1,4 +1,4 @@
-//! The tables `[provider]` and `[domains."DOMAIN"]`: identity, and defaults for mails.
+//! The tables `[provider]` and `[domains."DOMAIN"]`: branding, and defaults for mails.
 
 use std::path::PathBuf;
 
@@ -18,7 +18,6 @@ pub struct Profile {
     pub color: Option<String>,
     /// Where recipients get help: a mail address, a URL or a phone number.
     pub help: Option<String>,
-    /// The privacy statement.
     pub privacy_url: Option<String>,
     /// The legal notice, or the terms.
     pub legal_url: Option<String>,

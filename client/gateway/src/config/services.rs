@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// The table `[evidence]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Evidence {
@@ -35,21 +34,17 @@ pub struct Seal {
     pub timestamp_url: Option<String>,
 }
 
-/// The table `[seal.pkcs11]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pkcs11 {
     /// The HSM's shared library.
     pub module: PathBuf,
-    /// The token's label.
     pub token: String,
-    /// The key's label.
     pub key: String,
     /// A file with the user's PIN; mode 0600.
     pub pin_file: PathBuf,
 }
 
-/// The table `[sms]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sms {

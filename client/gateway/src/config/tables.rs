@@ -23,7 +23,6 @@ const fn default_weight() -> u32 {
     1
 }
 
-/// The table `[submission]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Submission {
@@ -71,13 +70,13 @@ const fn default_idle_seconds() -> u64 {
     300
 }
 
-/// The table `[relay]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Relay {
     /// Where Postfix takes what the gateway sends: a port of this machine, or one that only this machine reaches.
     pub address: SocketAddr,
-    /// Where Postfix takes incoming mail back that the gateway has looked through. Nothing may be signed there: strangers wrote it.
+    /// Where Postfix takes incoming mail back that the gateway has looked through. Nothing may be signed there:
+    /// strangers wrote it.
     pub inbound_address: SocketAddr,
     /// How long Postfix may take for an answer.
     pub timeout_seconds: u64,
@@ -100,11 +99,11 @@ impl Default for Relay {
     }
 }
 
-/// The table `[receipts]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Receipts {
-    /// The largest receipt that is mailed, in bytes. A certificate that would make it larger is sent without the mail inside.
+    /// The largest receipt that is mailed, in bytes. A certificate that would make it larger is sent without the mail
+    /// inside.
     pub max_bytes: usize,
 }
 
@@ -114,7 +113,6 @@ impl Default for Receipts {
     }
 }
 
-/// The table `[pickup]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pickup {
@@ -122,18 +120,18 @@ pub struct Pickup {
     pub listen: SocketAddr,
     /// The address under which recipients reach it, as it stands in mails: `https://pickup.example.org`.
     pub url: String,
-    /// The folder with `ca.crt` and `ca.key` of the authority that certifies recipients.
+    /// The directory with `ca.crt` and `ca.key` of the CA that certifies recipients.
     pub authority: PathBuf,
 }
 
-/// The table `[directory]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Directory {
     /// Where it listens.
     pub listen: SocketAddr,
-    /// A file with the customers' mailboxes, one a line: a list, Postfix's `virtual_mailbox_maps` or Dovecot's `passwd-file`. Who is in it
-    /// has a card from the first question on; others have one once they have sent or accepted a mail. Strangers can't have others made.
+    /// A file with the customers' mailboxes, one a line: a list, Postfix's `virtual_mailbox_maps` or Dovecot's
+    /// `passwd-file`. Who is in it has a card from the first question on; others have one once they have sent or
+    /// accepted a mail. Strangers can't have others made.
     pub mailboxes: Option<PathBuf>,
 }
 
@@ -141,13 +139,13 @@ pub struct Directory {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Cards {
-    /// A folder with cards, in files of any names. It may be missing.
+    /// A directory with cards, in files of any names. It may be missing.
     pub folder: PathBuf,
-    /// Whether other providers' directories are asked at `https://fairpost.DOMAIN`. If not, mails to people without a card in the folder are
-    /// sealed to the address alone, unless `directories` names their provider.
+    /// Whether other providers' directories are asked at `https://fairpost.DOMAIN`. If not, mails to people without a
+    /// card in the directory are sealed to the address alone, unless `directories` names their provider.
     pub ask_providers: bool,
-    /// Directories of other providers that are not at `https://fairpost.DOMAIN`, by domain: `"example.net" = "https://10.0.0.5:8443"`. Only
-    /// what is named here may be in a private network.
+    /// Directories of other providers that are not at `https://fairpost.DOMAIN`, by domain:
+    /// `"example.net" = "https://10.0.0.5:8443"`. Only what is named here may be in a private network.
     pub directories: BTreeMap<String, String>,
 }
 
@@ -157,7 +155,6 @@ impl Default for Cards {
     }
 }
 
-/// The table `[api]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Api {
@@ -169,8 +166,8 @@ pub struct Api {
     /// How often one key may ask each minute, on each gateway.
     #[serde(default = "default_requests_per_minute")]
     pub requests_per_minute: u32,
-    /// Places in the provider's own network that webhooks may call as well, each with scheme, host and port: `http://crm.internal:8080`. Any
-    /// customer can have them called.
+    /// Places in the provider's own network that webhooks may call as well, each with scheme, host and port:
+    /// `http://crm.internal:8080`. Any customer can have them called.
     #[serde(default)]
     pub internal_webhooks: Vec<String>,
 }

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! - An address has one identity, in whatever letter case and however many gateways ask for it at once (tests
+//! - An address has one identity, in whatever letter case and however many gateways request it concurrently (tests
 //!   `many_who_ask_at_once_get_one_identity`, `other_capitals_are_the_same_customer`).
 //! - Its certificate outlasts the deadline of any mail that is sealed now, as long as the CA's own does. A renewal
 //!   keeps the keys (test `a_certificate_is_renewed_before_it_is_short`).
@@ -37,7 +37,6 @@ const REVOCATION_TTL: Duration = Duration::from_millis(200);
 /// So many customers are listed at a time.
 const PAGE: u32 = 32;
 
-/// The customers' identities.
 pub struct Customers {
     config: Config,
     store: Store,

@@ -1,4 +1,4 @@
-//! Makes identities, and has the provider's authority certify them.
+//! Creates identities, and certifies them with the provider's CA.
 
 use std::path::{Path, PathBuf};
 
@@ -13,11 +13,11 @@ use crate::vault::Vault;
 const DAY: Span = Span::from_seconds(86_400);
 /// For so much longer than mails may take a certificate is issued.
 const YEAR: u32 = 365;
-/// A certificate is renewed so long before it is too short for a mail: there is time to mend an authority that does not work.
+/// A certificate is renewed so long before it is too short for a mail: there is time to mend a CA that does not work.
 const MARGIN: Span = Span::from_seconds(60 * 86_400);
 
 pub(super) struct Registrar {
-    /// The authority's folder.
+    /// The CA's directory.
     authority: PathBuf,
     vault: Vault,
     /// The longest that a cluster gives a recipient to accept.
@@ -29,7 +29,7 @@ impl Registrar {
         Self { authority: authority.to_owned(), vault, longest }
     }
 
-    /// Tries whether the authority can certify a customer: with a key that is thrown away.
+    /// Tries whether the CA can certify a customer: with a key that is thrown away.
     pub(super) fn check(&self, config: &Config, now: Timestamp) -> anyhow::Result<()> {
         for domain in &config.customers {
             let address = address::read(&format!("nobody@{domain}"));
@@ -73,7 +73,7 @@ impl Registrar {
         Ok(Identity::from_secret_text(std::str::from_utf8(&self.vault.decrypt(encrypted)?)?)?)
     }
 
-    /// Gives it a certificate that lasts, if it has none from this authority. Gives `false` if it stays as it is.
+    /// Gives it a certificate that lasts, if it has none from this CA. Gives `false` if it stays as it is.
     fn certify(&self, identity: &mut Identity, now: Timestamp) -> anyhow::Result<bool> {
         let (path, address) = (self.authority.join(ca::CERTIFICATE), identity.address().clone());
         let file = std::fs::read(&path).with_context(|| path.display().to_string())?;

@@ -1,4 +1,4 @@
-//! Everybody's mailbox: takes whatever goes out, over SMTP, and keeps it in memory.
+//! Everybody's mailbox: an SMTP sink that keeps all outgoing mail in memory.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,7 +15,6 @@ const MAX_BYTES: usize = 64 * 1024 * 1024;
 pub(super) struct StoredMail {
     /// Whose.
     pub(super) recipient: String,
-    /// The mail.
     pub(super) mail: Arc<[u8]>,
 }
 

@@ -1,16 +1,17 @@
-//! All parts on this machine, to try it out: a cluster of four, a private Postfix, the gateway, and mailboxes that a browser shows.
+//! A demo on this machine: a cluster of four, a private Postfix, the gateway, and mailboxes that a browser shows.
 //!
-//! | room | |
+//! | module | |
 //! |---|---|
 //! | `servers` | the cluster's four processes |
 //! | `postfix` | a Postfix with a configuration and a queue of its own; where there is none, mails go to the gateway directly |
-//! | `mailboxes` | takes the mails that go out, and keeps them |
+//! | `mailboxes` | receives and keeps all outgoing mail |
 //! | `pages` | Anna's form to send, and everybody's mailbox |
 //! | `scripted` | the same without a browser |
 //!
 //! # Guarantees
 //!
-//! Nothing listens anywhere but on loopback addresses, no mail leaves the machine, and what the demo has started ends with it.
+//! Nothing listens anywhere but on loopback addresses, no mail leaves the machine, and what the demo has started ends
+//! with it.
 
 mod mailboxes;
 mod pages;
@@ -46,7 +47,6 @@ const ANNA: &str = "anna@example.org";
 /// Who receives, and has no software of ours.
 const BEN: &str = "ben@example.net";
 
-/// The second factor.
 const PASSPHRASE: &str = "blue harbour";
 
 /// How it is shown.
@@ -190,7 +190,7 @@ async fn configure(
     Ok(Config::read(&path)?)
 }
 
-/// The folder, made if it is missing.
+/// The directory, made if it is missing.
 fn empty(folder: &Path) -> anyhow::Result<PathBuf> {
     let named = || folder.display().to_string();
     fs::create_dir_all(folder).with_context(named)?;

@@ -1,4 +1,4 @@
-//! A Postfix of the demo's own: the configuration that is in the package, without logins, in a folder of its own, on loopback addresses.
+//! The demo's private Postfix: the packaged configuration without logins, in its own directory, on loopback addresses.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,6 @@ pub(super) struct Ports {
     pub(super) certified: SocketAddr,
     /// Where the gateway hands mails back.
     pub(super) back: SocketAddr,
-    /// The gateway.
     pub(super) gateway: SocketAddr,
     /// All mailboxes.
     pub(super) mailboxes: SocketAddr,

@@ -1,4 +1,4 @@
-//! The demo without a browser: Anna writes, Ben reads, and Anna's certificate is judged, told in a few lines.
+//! The demo without a browser: Anna writes, Ben reads, and Anna's delivery certificate is verified.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The cluster: four servers on this machine, which end with their owner.
+//! The demo's cluster: four servers on this machine, which stop when their owner is dropped.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,8 @@ use tokio::time::sleep;
 /// How long the servers may take to be ready.
 const PATIENCE: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(200);
-/// What `fairpostctl health` exits with where the cluster works: fine, or with a warning, as of a disk that is almost full.
+/// What `fairpostctl health` exits with where the cluster works: fine, or with a warning, as of a disk that is almost
+/// full.
 const WORKS: [Option<i32>; 2] = [Some(0), Some(2)];
 const NAMES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
@@ -79,7 +80,8 @@ pub(super) async fn run(command: &mut Command) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// A port after which the servers' ports are free now: `fairpostctl init` counts from it, and a hundred above it for metrics.
+/// A port after which the servers' ports are free now: `fairpostctl init` counts from it, and a hundred above it for
+/// metrics.
 fn free_base_port() -> anyhow::Result<u16> {
     use rand::Rng as _;
     for _ in 0..100 {

@@ -1,4 +1,4 @@
-//! The way in for what Anna writes: Postfix's certified port, or, where there is no Postfix, the gateway's own.
+//! Submits Anna's mail: to Postfix's certified port, or directly to the gateway if there is no Postfix.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Writes and seals one certificate, within a memory budget.
+//! Writes and seals one delivery certificate, within a memory budget.
 
 use std::io::Read as _;
 use std::num::NonZero;

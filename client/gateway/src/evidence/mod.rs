@@ -50,7 +50,6 @@ pub(crate) async fn take_posting(
     Ok(gateway.store.add_posting(mail, posted, &posting.to_bytes()).await?)
 }
 
-/// A certificate of posting.
 pub(crate) struct PostingCertificate {
     pub(crate) pdf: Vec<u8>,
     pub(crate) has_opening: bool,

@@ -1,4 +1,4 @@
-//! Bytes on their way through the gateway: in memory while they are few, else on disk.
+//! A buffer for a mail's bytes: in memory while it is small, otherwise on disk.
 
 use std::fmt;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Files in a folder.
+//! Files in a local directory.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Seek as _};
@@ -51,7 +51,7 @@ impl LocalDirectory {
         }
     }
 
-    /// Makes a folder at or below this one, for its owner alone, with its name synced.
+    /// Makes a directory at or below this one, for its owner alone, with its name synced.
     fn make(&self, folder: &Path) -> io::Result<()> {
         if folder.is_dir() {
             return Ok(());
@@ -65,8 +65,8 @@ impl LocalDirectory {
     }
 }
 
-/// Writes a file that is not there yet, which most are not: it has no name before it is whole. Gives `false` if there is one, or the file
-/// system has no files without names.
+/// Writes a file that is not there yet, which most are not: it has no name before it is whole. Gives `false` if there
+/// is one, or the file system has no files without names.
 fn add(path: &Path, parent: &Path, content: &mut Content) -> io::Result<bool> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let Ok(file) = open(parent, flags, Mode::RUSR | Mode::WUSR) else { return Ok(false) };

@@ -1,4 +1,4 @@
-//! Files that only the gateway's keys open. Each is an ordinary age file, which `age --decrypt` reads as well.
+//! Files that only the gateway's keys decrypt. Each is an ordinary age file, which `age --decrypt` reads as well.
 
 use std::io::{self, BufReader, Read as _, Seek as _};
 

@@ -1,9 +1,9 @@
 //! Mails to the gateway's own domain: bounces, other delivery status notifications, and automatic replies.
 //!
-//! | about an invitation comes | what is done |
+//! | report about an invitation | what is done |
 //! |---|---|
-//! | a permanent failure | the mail is withdrawn as undeliverable; after its end, the sender is told |
-//! | a failure behind an alias, a delay | the sender is told, and the mail stays open |
+//! | a permanent failure | the mail is withdrawn as undeliverable; if it is already final, the sender is notified |
+//! | a failure behind an alias, a delay | the sender is notified, and the mail stays open |
 //! | an automatic reply, an unknown report | the sender gets it, attached to a notification |
 //! | a report of success | nothing |
 

@@ -1,9 +1,10 @@
-//! Mails for customers: a sealed one gets the link to this provider's own page, and everything goes on to the mailbox.
+//! Mails for customers: a sealed one gets a link to this provider's pickup page, and everything is forwarded to the
+//! mailbox.
 //!
 //! # Guarantees
 //!
-//! - A mail is answered for as Postfix answers for it on the way back: it is in one queue or the other at any time.
-//! - What is not a sealed mail for its recipient, of a cluster that is known here, goes on as it came.
+//! - The reply to a mail is Postfix's reply to its re-injection: it is in one queue or the other at any time.
+//! - What is not a sealed mail for its recipient, of a cluster that is known here, is forwarded unchanged.
 
 use std::io::Seek as _;
 
@@ -146,7 +147,8 @@ fn find(domain: &str, mut mail: Content) -> anyhow::Result<(Content, Option<(Sea
     Ok((mail, Some((sealed, Seen { message_id, trace }))))
 }
 
-/// Whether a Message-ID is one that can be written again: without the quotes and brackets that RFC 5322 allows in it, and nobody uses.
+/// Whether a Message-ID is one that can be written again: without the quotes and brackets that RFC 5322 allows in it,
+/// and nobody uses.
 fn is_plain(id: &str) -> bool {
     let side = |side: &str| {
         !side.is_empty()

@@ -1,23 +1,25 @@
-//! Takes mails from Postfix over LMTP: customers' mails to be certified, bounces, and sealed mails for customers.
+//! Receives mails from Postfix over LMTP: customers' mails to be certified, bounces, and sealed mails for customers.
 //!
 //! # Specification
 //!
-//! LMTP (RFC 2033) answers for each recipient by itself, so that one whose directory is away waits in Postfix's queue while the others'
-//! mails go out once.
+//! LMTP (RFC 2033) replies for each recipient separately, so that one whose card directory is down waits in Postfix's
+//! queue while the others' mails go out once.
 //!
-//! | to whom a mail is, at `listen` | what is done |
+//! | recipient, at `listen` | what is done |
 //! |---|---|
 //! | a [return path](crate::smtp::ReturnPath) | `bounce`: a failure withdraws the mail, other reports go to its sender |
-//! | any other address of the gateway's own domain | refused, unless nobody sent it |
+//! | any other address of the gateway's own domain | refused, unless it has the null sender |
 //! | anybody else | `submission`: sealed, and sent from there on by the gateway's tasks |
 //!
-//! At `inbound_listen`, `inbound` takes the mails that come for customers: sealed ones get a link, and all go on.
+//! At `inbound_listen`, `inbound` receives customers' incoming mail: sealed mails get a link, and all are forwarded.
 //!
 //! # Guarantees
 //!
-//! - Postfix is who says that a sender has logged in as the address in the envelope. The ports are for Postfix alone.
-//! - 250 is said once the mail is stored and synced. Whoever asks again after a lost answer gets the same one, and no second mail.
-//! - Memory stays the same however long a mail is (`session`).
+//! - The gateway trusts Postfix to check that a sender has logged in as the address in the envelope. The ports are for
+//!   Postfix alone.
+//! - 250 is sent once the mail is stored and synced. A retry after a lost reply gets the same reply, and creates no
+//!   second mail.
+//! - Memory does not grow with a mail (`session`).
 
 mod bounce;
 mod reply;

@@ -1,11 +1,10 @@
-//! Answers over LMTP: a code, an enhanced status code, and words that Postfix puts into the mail that comes back.
+//! LMTP replies: a code, an enhanced status code, and a text that Postfix quotes in its bounce.
 
 /// The longest line of words: with code and line end, a reply's line has at most 512 bytes (RFC 5321 §4.5.3.1.5).
 const LINE: usize = 480;
 /// So many lines are said at most.
 const LINES: usize = 8;
 
-/// One answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
     pub(super) code: u16,

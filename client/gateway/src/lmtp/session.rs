@@ -1,10 +1,12 @@
-//! One connection from Postfix: LMTP (RFC 2033), with pipelining, SIZE, 8BITMIME, enhanced status codes, and Postfix's XFORWARD.
+//! One connection from Postfix: LMTP (RFC 2033), with pipelining, SIZE, 8BITMIME, enhanced status codes, and Postfix's
+//! XFORWARD.
 //!
 //! # Guarantees
 //!
-//! - A long mail goes to disk as it comes.
-//! - A line, a mail, a number of recipients or of errors past its limit is refused in words, and the next mail is taken as usual.
-//! - Nothing but a line with one dot, between two CR LF, ends a mail: so no mail can smuggle in another.
+//! - A large mail is streamed to disk.
+//! - A line, a mail, a number of recipients or of errors past its limit is refused with an explanation, and the next
+//!   mail is accepted as usual.
+//! - Nothing but a line with one dot, between two CR LF, ends a mail: this prevents SMTP smuggling.
 
 use std::borrow::Cow;
 use std::io::{self, Write as _};
@@ -65,7 +67,6 @@ impl From<io::Error> for End {
     }
 }
 
-/// One connection.
 pub(super) struct Session<S> {
     gateway: Arc<Gateway>,
     door: Endpoint,
@@ -263,8 +264,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         Ok(())
     }
 
-    /// Reads a mail to its end. One that is too long, or finds no room, is read to its end as well: else Postfix would take the broken
-    /// connection for the answer, and try again.
+    /// Reads a mail to its end. One that is too long, or finds no room, is read to its end as well: else Postfix would
+    /// take the broken connection for the answer, and try again.
     async fn receive(&mut self, limit: u64) -> Result<Result<Content, Reply>, End> {
         let (mut receiver, mut text) = (DataReceiver::new(), Vec::new());
         // The end may be the first line: then the line end before it is the command's.
@@ -351,7 +352,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         if self.faults < MAX_FAULTS { Ok(()) } else { Err(End::Faults) }
     }
 
-    /// Keeps by what name Postfix has the mail, for the log. Postfix says it before each mail that it has another name for.
+    /// Keeps by what name Postfix has the mail, for the log. Postfix says it before each mail that it has another name
+    /// for.
     fn forwarded(&mut self, line: &[u8]) {
         let line = String::from_utf8_lossy(line);
         let queue = line.split_ascii_whitespace().find_map(|word| word.strip_prefix("IDENT="));

@@ -1,4 +1,4 @@
-//! What a recipient finds in his mailbox: the invitation with the sealed mail, and reminders.
+//! What a recipient receives: the invitation with the sealed mail, and reminders.
 
 use fairpost::{Address, Timestamp};
 

@@ -11,7 +11,6 @@ use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 /// How many bytes are decoded in one go.
 const PIECE: u64 = 48 << 10;
 
-/// A transfer encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
     /// The bytes are the content.

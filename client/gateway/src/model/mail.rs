@@ -19,12 +19,11 @@ pub enum Stage {
     Expired,
     /// The sender has called it off.
     Withdrawn,
-    /// It could not be delivered, and was called off for that.
+    /// It could not be delivered, and was withdrawn for that.
     Undeliverable,
 }
 
 impl Stage {
-    /// All stages.
     pub const ALL: [Self; 7] = [
         Self::Sealed,
         Self::Sent,
@@ -64,7 +63,7 @@ impl Stage {
 pub struct Mail {
     /// Its id here: 32 hexadecimal digits.
     pub id: String,
-    /// What is the same when the same mail is handed in again: of sender, recipient, Message-ID and content.
+    /// What is the same when the same mail is submitted again: of sender, recipient, Message-ID and content.
     pub fingerprint: String,
     /// Who sends.
     pub sender: Address,
@@ -74,11 +73,9 @@ pub struct Mail {
     pub subject: String,
     /// The Message-ID of the sender's own mail, with its brackets; empty if it has none.
     pub message_id: String,
-    /// The sender's language.
     pub language: String,
     /// The name of its cluster in the configuration.
     pub cluster: String,
-    /// Its exchange.
     pub exchange: String,
     /// How it is locked.
     pub protocol: Protocol,
@@ -165,9 +162,9 @@ pub fn sealed_file(exchange: &str) -> String {
 /// A sealed mail for somebody who picks it up here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// The secret part of the link: 32 hexadecimal digits. Whoever knows it sees who writes to whom, and may ask for a code.
+    /// The secret part of the link: 32 hexadecimal digits. Whoever knows it sees who writes to whom, and may ask for a
+    /// code.
     pub link: String,
-    /// Its exchange.
     pub exchange: String,
     /// The name of its cluster in the configuration.
     pub cluster: String,

@@ -1,4 +1,4 @@
-//! The things that all layers speak of.
+//! The types that all layers share.
 
 mod json;
 mod mail;

@@ -110,7 +110,6 @@ pub struct Delay {
 impl Delay {
     const UNITS: [(char, u32); 3] = [('d', 1440), ('h', 60), ('m', 1)];
 
-    /// Its length.
     pub const fn span(self) -> Span {
         Span::from_seconds(self.minutes as u64 * 60)
     }

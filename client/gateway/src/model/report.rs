@@ -1,4 +1,4 @@
-//! News about a mail other than its verdict, which its sender has to hear.
+//! News about a mail other than its verdict, such as a delay, of which its sender is notified.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

@@ -4,7 +4,8 @@ use fairpost::Timestamp;
 
 use super::Stage;
 
-/// Something to be done, once. Its name says all of it: where one of that name is there already, no second one is added.
+/// Something to be done, once. Its name says all of it: where one of that name is there already, no second one is
+/// added.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Task {
     /// Hand a sealed mail to Postfix.
@@ -43,21 +44,18 @@ pub enum Task {
     Notify {
         /// The mail's id.
         mail: String,
-        /// The stage.
         stage: Stage,
     },
     /// Pass a [report](super::Report) about a mail on to its sender.
     Report {
         /// The mail's id.
         mail: String,
-        /// The report's id.
         report: String,
     },
     /// Tell a program that a mail has come to this stage.
     Call {
         /// The mail's id.
         mail: String,
-        /// The stage.
         stage: Stage,
     },
 }
@@ -129,11 +127,9 @@ impl Task {
 /// What came of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It is done.
     Done,
     /// It is done, and its mail has come to this stage. Sender and programs are told, each by a task of its own.
     Reached {
-        /// The stage.
         stage: Stage,
         /// When it was recorded, if it is an end.
         at: Option<Timestamp>,

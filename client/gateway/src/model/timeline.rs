@@ -33,7 +33,6 @@ pub enum Step {
 }
 
 impl Step {
-    /// All steps.
     pub const ALL: [Self; 7] = [
         Self::Invited,
         Self::Delayed,

@@ -1,4 +1,4 @@
-//! What the pages ask of others: verdicts of clusters, and Postfix to take mails. Tests put their own in its place.
+//! The external services of the pickup pages: clusters for verdicts, and Postfix for mail. Tests substitute their own.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -58,7 +58,7 @@ pub(super) trait Backends: Send + Sync {
         mail: &'a SealedMail,
     ) -> BoxFuture<'a, Result<Proof, VerdictError>>;
 
-    /// The proof that the sender of this mail locked something else than it signed.
+    /// The proof that the sender of this mail locked something other than what it signed.
     fn prove_fraud<'a>(
         &'a self,
         cluster: &'a str,

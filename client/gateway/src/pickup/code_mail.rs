@@ -1,4 +1,4 @@
-//! The mail that brings a code.
+//! The mail that carries a one-time code.
 
 use fairpost::spool::Spool;
 

@@ -1,14 +1,14 @@
-//! The codes that show that somebody reads the recipient's mailbox.
+//! One-time codes, which prove access to the recipient's mailbox.
 //!
 //! # Specification
 //!
-//! A code has six digits and is good for [`LIFETIME`], for one mail, as often as it is typed: whoever presses a button twice gets the same
-//! answer twice. A new one replaces it. At most [`MOST_SENT`] are sent in an hour. After [`MOST_WRONG`] wrong ones there is none for an hour,
-//! neither taken nor sent.
+//! A code has six digits and is valid for [`LIFETIME`], for one mail, as often as it is typed: whoever presses a button
+//! twice gets the same answer twice. A new one replaces it. At most [`MOST_SENT`] are sent in an hour. After
+//! [`MOST_WRONG`] wrong ones no code is accepted or sent for an hour.
 //!
 //! # Guarantees
 //!
-//! - All gateways that share a database share the counts: a try is counted in the transaction that judges it.
+//! - All gateways that share a database share the counts: an attempt is counted in the transaction that checks it.
 //! - Whoever reads the database learns no code: it is encrypted by the [`Vault`].
 
 use anyhow::Context as _;
@@ -49,7 +49,6 @@ pub(super) enum IssueResult {
 /// What came of typing a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CodeCheck {
-    /// It is the right one.
     Right,
     /// There were no six digits.
     Missing,

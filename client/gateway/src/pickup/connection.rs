@@ -1,4 +1,4 @@
-//! Connections that end when nothing comes or goes any more: else whoever opens many and says nothing holds them all.
+//! An idle timeout for connections, so that clients that open many and send nothing can't exhaust them.
 
 use std::io;
 use std::net::SocketAddr;
@@ -43,7 +43,7 @@ impl<S> Connection<S> {
         Self { stream, patience, end: Box::pin(sleep(patience)) }
     }
 
-    /// Begins to wait anew after progress, and fails when it was waited long enough.
+    /// Begins to wait again after progress, and fails when it was waited long enough.
     fn watch<T>(&mut self, context: &mut Context<'_>, progress: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if progress.is_ready() {
             self.end.as_mut().reset(Instant::now() + self.patience);

@@ -1,4 +1,4 @@
-//! The forms with which the recipient answers: have a code sent, accept, decline.
+//! The forms with which the recipient requests a one-time code, and accepts or declines.
 
 use axum::Form;
 use axum::extract::rejection::FormRejection;

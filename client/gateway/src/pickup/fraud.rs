@@ -1,4 +1,4 @@
-//! What a recipient keeps of a sender's fraud: the proof, and the sealed mail with which it convinces a judge.
+//! The recipient's evidence of a sender's fraud: the proof, and the sealed mail that is needed to verify it.
 
 use axum::response::Response;
 use fairpost::spool::Spool;

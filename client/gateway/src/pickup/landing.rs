@@ -1,4 +1,4 @@
-//! The page behind the link: who writes, until when, what accepting means; and where the code is typed.
+//! The landing page behind the link: the sender, the deadline, what accepting means, and the form for the code.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};

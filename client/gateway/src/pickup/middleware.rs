@@ -1,4 +1,4 @@
-//! What holds for every answer: its headers, its time, and that no other website asked for it.
+//! Middleware for all pickup pages: security headers, a timeout, and protection against cross-site requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,8 +55,8 @@ async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) 
     response
 }
 
-/// Whether another website had the browser send this. Browsers say so in `Sec-Fetch-Site`, older ones in `Origin`; what has neither is no
-/// browser, and has nobody's cookies.
+/// Whether another website had the browser send this. Browsers say so in `Sec-Fetch-Site`, older ones in `Origin`; what
+/// has neither is no browser, and has nobody's cookies.
 fn is_foreign(pickup: &Pickup, method: &Method, headers: &HeaderMap) -> bool {
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     if matches!(*method, Method::GET | Method::HEAD) {

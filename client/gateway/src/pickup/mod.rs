@@ -1,10 +1,10 @@
-//! The recipient's pages: looking, accepting, reading.
+//! The pickup pages, on which a recipient accepts or declines a mail, and reads it.
 //!
 //! # Specification
 //!
 //! | address | does |
 //! |---|---|
-//! | `GET /m/LINK` | says who writes, until when, and what accepting means; changes nothing |
+//! | `GET /m/LINK` | shows the sender, the deadline, and what accepting means; changes nothing |
 //! | `POST /m/LINK/code` | mails a code to the recipient |
 //! | `POST /m/LINK/accept`, `/refuse` | with the code, and the mail's second factor: signs for the recipient |
 //! | `GET /oidc/callback` | ends a login with OpenID Connect; signs nothing |
@@ -15,10 +15,10 @@
 //!
 //! # Guarantees
 //!
-//! - Nothing is signed without a code that was mailed to the recipient, whatever else is opened, run or pressed (`tests::accepting`).
+//! - Nothing is signed without a code that was mailed to the recipient, whatever else is opened, run or pressed
+//!   (`tests::accepting`).
 //! - Nothing of the mail is shown before it was accepted, nor to anybody without a code (`tests::accepting`).
-//! - The pages of a mail need no script, and allow none.
-//!   What senders wrote is text, or was made harmless (`opened::html`).
+//! - The pages of a mail need no script, and allow none. What senders wrote is text, or is sanitized (`opened::html`).
 
 mod backends;
 mod certificate;

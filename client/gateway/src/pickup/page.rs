@@ -1,4 +1,4 @@
-//! How all pages look, and what a browser may do with them.
+//! The layout of all pages, and their content security policy.
 
 use std::sync::LazyLock;
 
@@ -27,7 +27,8 @@ fn page_policy(style: &str) -> HeaderValue {
     ))
 }
 
-/// What the mail's own text may do: show itself and its own pictures. It is a stranger to all other pages, also when it is opened alone.
+/// What the mail's own text may do: show itself and its own pictures. It is a stranger to all other pages, also when it
+/// is opened alone.
 pub(super) static TEXT_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
     policy(
         "style-src 'unsafe-inline'; img-src data:; form-action 'none'; frame-ancestors 'self'; \

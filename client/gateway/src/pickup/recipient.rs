@@ -1,16 +1,16 @@
-//! What the recipient signs: with which identity, what comes of it, and how the mail is opened.
+//! Signs the recipient's receipt or refusal, submits it to the cluster, and opens the mail.
 //!
 //! # Specification
 //!
-//! Under CMP1 the recipient gets an identity for this one mail, certified for his address by the pick-up authority. Under CMP2 he is a
-//! customer, and has one, or got one when the mail was sealed. After the deadline nothing is signed any more, and the cluster is only asked.
-//! A mail with a second factor has had its key since it was sealed, and gets the certificate for it once the factor has
-//! passed.
+//! Under CMP1 the recipient gets an identity for this one mail, certified for his address by the pickup CA. Under CMP2
+//! he is a customer, and has one, or got one when the mail was sealed. After the deadline nothing is signed any more,
+//! and the cluster is only asked. A mail with a second factor has had its key since it was sealed, and gets the
+//! certificate for it once the factor has passed.
 //!
 //! # Guarantees
 //!
-//! - The identity is stored before it signs anything, and all gateways take the one that was stored first. So whoever accepts twice, or once
-//!   more after a crash, signs the same receipt.
+//! - The identity is stored before it signs anything, and all gateways use the one that was stored first. So whoever
+//!   accepts twice, or once more after a crash, signs the same receipt.
 //! - The verdict is stored as soon as it is known, also when the browser has gone meanwhile.
 
 use std::io::{BufWriter, Seek as _};
@@ -31,7 +31,8 @@ use crate::metrics::{self, PickupEvent};
 use crate::model::Delivery;
 use crate::model::Report;
 
-/// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more than any grace.
+/// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
+/// than any grace.
 const CERTIFICATE_MARGIN: Span = Span::from_seconds(30 * DAY);
 const DAY: u64 = 86_400;
 
@@ -55,7 +56,7 @@ pub(super) enum DecisionOutcome {
 /// Why a mail that was accepted can't be shown.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenError {
-    /// The sender has locked something else than it signed.
+    /// The sender has locked something other than what it signed.
     #[error("the sealed content differs from what the sender signed")]
     Fraud,
     /// The sealed mail is not kept any more.
@@ -200,7 +201,8 @@ async fn accepted(pickup: &Pickup, delivery: &Delivery) -> Result<(SealedMail, A
     Ok((mail, identity.ok_or(OpenError::Gone)?))
 }
 
-/// The proof that the sender of this mail locked something else than it signed: it convinces together with the sealed mail.
+/// The proof that the sender of this mail locked something other than what it signed: it convinces together with the
+/// sealed mail.
 pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &Delivery) -> Result<Proof, OpenError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;

@@ -2,8 +2,8 @@
 //!
 //! # Guarantees
 //!
-//! - A factor is looked at only after the code from the mailbox, so the link alone uses up no tries and sends no SMS.
-//! - Ten wrong tries close it for an hour, never for longer.
+//! - A factor is checked only after the code from the mailbox, so the link alone uses up no attempts and sends no SMS.
+//! - Ten wrong attempts lock it for an hour, never for longer.
 
 use axum::http::StatusCode;
 use axum::response::Response;

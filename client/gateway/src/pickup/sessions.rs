@@ -1,6 +1,6 @@
-//! Who has typed a code lately, and so may read one mail for an hour.
+//! Sessions: a browser that has entered a code may read one mail for an hour.
 //!
-//! A browser knows its session by a cookie of 256 random bits; the database has the cookie's digest.
+//! A session is identified by a cookie of 256 random bits; the database has the cookie's digest.
 
 use fairpost::Timestamp;
 use rand::RngCore as _;
@@ -10,7 +10,6 @@ use sha2::{Digest as _, Sha256};
 use super::codes::HOUR;
 use crate::store::{self, Store};
 
-/// The cookie's name.
 const COOKIE: &str = "fairpost-mail";
 
 /// Begins a session for this mail. Gives the cookie's value.

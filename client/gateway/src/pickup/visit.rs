@@ -1,4 +1,4 @@
-//! Who asks for which mail, and in which language.
+//! The context of a page request: the mail behind the link, its state, and the reader's language.
 
 use std::sync::Arc;
 
@@ -66,7 +66,6 @@ pub(super) struct Visit {
 pub(super) enum MailState {
     /// It can be accepted.
     Open,
-    /// It was accepted.
     Accepted,
     /// Its time is over, and it may have been accepted before: the cluster knows.
     Late,

@@ -1,4 +1,4 @@
-//! The hourly work on the store.
+//! Hourly maintenance of the store: retention, and encryption of old data.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -9,8 +9,8 @@ use crate::message::Invitation;
 use crate::model::{Mail, Progress, Stage};
 use crate::smtp::{Error, ReturnPath, message_id, page};
 
-/// Hands a sealed mail to Postfix, with a text around it that says what it is and where it opens. One that Postfix will never take is
-/// withdrawn, and its sender told why.
+/// Hands a sealed mail to Postfix, with a text around it that says what it is and where it opens. One that Postfix will
+/// never take is withdrawn, and its sender told why.
 ///
 /// # Errors
 ///

@@ -2,12 +2,12 @@
 //!
 //! | task | what it does |
 //! |---|---|
-//! | `deliver` | hands the invitation to Postfix |
-//! | `post` | takes the proof of posting |
+//! | `deliver` | submits the invitation to Postfix |
+//! | `post` | fetches the proof of posting |
 //! | `remind` | reminds the recipient, unless the cluster has a verdict |
-//! | `poll` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail ends |
+//! | `poll` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail becomes final |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
-//! | `notify` | tells the sender of a stage or a report, in the thread of her mail |
+//! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
 //! Events for programs go to [`webhooks`](crate::webhooks).
@@ -17,7 +17,7 @@
 //! - A task stays until it is done. A gateway renews its [lease](LEASE); if it dies, another takes the task over.
 //! - A task that this process adds starts at once; any other within two seconds.
 //! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
-//! - A mail's end rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
+//! - A mail's final stage rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
 
 pub mod cleanup;
 mod deliver;

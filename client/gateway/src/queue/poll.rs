@@ -1,4 +1,4 @@
-//! Asking a cluster for a mail's verdict, and keeping what proves it.
+//! Polls a cluster for a mail's verdict, and stores its proof.
 
 use std::io::BufReader;
 use std::sync::Arc;
@@ -102,7 +102,8 @@ const fn stage(verdict: Verdict, detail: &str) -> Stage {
     }
 }
 
-/// The sealed mail's header. Where files lie far away, it is kept in one of its own while the mail is followed: the mail may be long.
+/// The sealed mail's header. Where files lie far away, it is kept in one of its own while the mail is followed: the
+/// mail may be long.
 async fn header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMail> {
     let (files, name) = (gateway.store.files(), mail.header_file());
     if files.are_far()

@@ -1,4 +1,4 @@
-//! Takes a mail's proof of posting. It is a task, so that submission needs no quorum.
+//! Fetches a mail's proof of posting. It is a task, so that submission needs no quorum.
 
 use super::poll::VerdictQuery;
 use crate::model::{Mail, Progress};

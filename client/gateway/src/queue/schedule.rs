@@ -1,4 +1,4 @@
-//! When a mail's cluster is asked again.
+//! The backoff between polls for a mail's verdict.
 
 use fairpost::{Span, Timestamp};
 
@@ -9,20 +9,19 @@ pub(super) struct PollSchedule {
     part: u64,
     /// The shortest pause, in milliseconds.
     shortest: u64,
-    /// The longest one.
     longest: u64,
 }
 
 impl PollSchedule {
     /// For a mail whose recipient answers elsewhere.
     pub(super) const ELSEWHERE: Self = Self { part: 10, shortest: 10_000, longest: 3_600_000 };
-    /// For a mail whose recipient has a page here, and has signed nothing yet: what he does there is known at once, and hardly anybody takes
-    /// another way.
+    /// For a mail whose recipient has a page here, and has signed nothing yet: what he does there is known at once, and
+    /// hardly anybody takes another way.
     pub(super) const HERE: Self = Self { part: 1, shortest: 60_000, longest: 6 * 3_600_000 };
 }
 
-/// The next time to ask for a mail that is undecided at `now`. It was made at `created`, and nobody can accept it from `expires` on; the cluster
-/// can say that it has expired once `grace` has passed as well.
+/// The next time to ask for a mail that is undecided at `now`. It was made at `created`, and nobody can accept it from
+/// `expires` on; the cluster can say that it has expired once `grace` has passed as well.
 pub(super) fn next(
     pace: PollSchedule,
     now: Timestamp,

@@ -234,7 +234,8 @@ fn has_8bit(mail: &mut Content) -> io::Result<bool> {
     }
 }
 
-/// An address as it stands in a command: in quotes where it needs them (RFC 5321 §4.1.2). Nothing in it ends the command.
+/// An address as it stands in a command: in quotes where it needs them (RFC 5321 §4.1.2). Nothing in it ends the
+/// command.
 fn path(address: &str) -> String {
     let address: String = address.chars().filter(|char| !char.is_control()).collect();
     let Some((local, domain)) = address.rsplit_once('@') else { return String::new() };

@@ -1,9 +1,9 @@
-//! Hands mails to Postfix over SMTP: sealed mails, receipts, and mails for customers.
+//! Submits mails to Postfix over SMTP: sealed mails, notifications, and mails for customers.
 //!
 //! # Guarantees
 //!
-//! - A mail that Postfix took is not handed over again by [`Relay::send`]. If the gateway dies, or the connection breaks, in the moment of the
-//!   answer, the mail comes again with the same Message-ID.
+//! - A mail that Postfix accepted is not submitted again by [`Relay::send`]. If the gateway dies, or the connection
+//!   breaks, at the moment of the reply, the mail is sent again with the same Message-ID.
 //! - No address and no text adds a command or a line (`connection`).
 
 mod connection;
@@ -29,7 +29,8 @@ pub use return_path::ReturnPath;
 /// The field with which a gateway marks what it has sealed, by its domain: such a mail is not to be sealed again.
 pub(crate) const MARK: &str = "Fairpost-Gateway";
 
-/// How long a connection is kept for the next mail. Postfix closes it after five minutes, and earlier when it has much to do.
+/// How long a connection is kept for the next mail. Postfix closes it after five minutes, and earlier when it has much
+/// to do.
 const KEPT: Duration = Duration::from_secs(30);
 
 /// Why Postfix has not taken a mail.
@@ -72,8 +73,8 @@ impl Relay {
         }
     }
 
-    /// Hands a mail over, with lines that end as they may (LF or CR LF). `from` is the envelope's sender: none for mails to which nobody
-    /// is to answer. When this returns `Ok`, Postfix has it in its queue.
+    /// Hands a mail over, with lines that end as they may (LF or CR LF). `from` is the envelope's sender: none for
+    /// mails to which nobody is to answer. When this returns `Ok`, Postfix has it in its queue.
     ///
     /// # Errors
     ///
@@ -126,8 +127,8 @@ impl Relay {
     }
 }
 
-/// The Message-ID, without its brackets, of the mail that carries a sealed part. It is always the same, and does not tell the address for
-/// bounces: whoever answers to all shows it around.
+/// The Message-ID, without its brackets, of the mail that carries a sealed part. It is always the same, and does not
+/// tell the address for bounces: whoever answers to all shows it around.
 pub fn message_id(config: &Config, mail: &Mail) -> String {
     let digest = hex::encode(Sha256::digest(format!("Message-ID of {}", mail.id)));
     format!("{}@{}", digest.get(..32).unwrap_or_default(), config.domain)

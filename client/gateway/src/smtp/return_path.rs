@@ -1,5 +1,5 @@
-//! The envelope senders of the gateway's mails. A bounce says by its recipient what it is about, whatever the servers
-//! on the way have made of its text.
+//! The envelope senders of the gateway's mails, as in VERP. A bounce's recipient identifies the mail that it is about,
+//! however other servers have mangled its text.
 
 use crate::config::Config;
 
@@ -15,7 +15,6 @@ pub enum ReturnPath {
 }
 
 impl ReturnPath {
-    /// The address.
     pub fn address(&self, config: &Config) -> String {
         match self {
             Self::Invitation(id) => format!("bounce+{id}@{}", config.domain),

@@ -1,4 +1,4 @@
-//! The code of each link, and how many were sent and tried.
+//! The one-time code of each link, and how many were sent and tried.
 
 use fairpost::Timestamp;
 use sqlx::Row as _;

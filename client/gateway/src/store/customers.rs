@@ -11,7 +11,6 @@ use crate::model::address_hash;
 #[derive(Clone, Debug, PartialEq, Eq)]
 
 pub struct Customer {
-    /// The address.
     pub address: Address,
     /// When the identity was made.
     pub created: Timestamp,

@@ -9,7 +9,8 @@ use super::{Store, address, millis, protocol, tasks, time};
 use crate::model::Delivery;
 use crate::vault;
 
-/// So long the recipient, who waits for the opened mail, comes before the sender and his certificate, which takes much computing.
+/// So long the recipient, who waits for the opened mail, comes before the sender and his certificate, which takes much
+/// computing.
 const READING: Span = Span::from_seconds(1);
 
 impl Store {

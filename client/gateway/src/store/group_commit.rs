@@ -1,9 +1,9 @@
-//! Changes to SQLite that come at the same time are committed together: the disk is waited for once for all of them.
+//! Group commit for SQLite: concurrent changes share one transaction and one sync.
 //!
 //! # Guarantees
 //!
-//! - A change is made whole or not at all, and one that fails undoes no other (test `a_change_that_fails_undoes_no_other`).
-//! - Whoever waits for a change hears of it once it is synced, and not before.
+//! - A change is atomic, and one that fails undoes no other (test `a_change_that_fails_undoes_no_other`).
+//! - A caller gets its result only once the change is synced.
 //! - A change is made even if nobody waits for it any more.
 
 use std::borrow::Cow;
@@ -62,7 +62,8 @@ async fn commit(pool: &AnyPool, changes: &mut [Box<dyn Change>]) -> sqlx::Result
     transaction.commit().await
 }
 
-/// Begins a transaction that may write from its first statement on: else two that have read would each wait for the other to write.
+/// Begins a transaction that may write from its first statement on: else two that have read would each wait for the
+/// other to write.
 pub(super) const IMMEDIATELY: &str = "BEGIN IMMEDIATE";
 
 /// A change, and somebody who waits for it.

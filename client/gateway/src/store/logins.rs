@@ -1,4 +1,4 @@
-//! OpenID Connect logins that are under way or finished, by the digest of a secret that the browser holds.
+//! OpenID Connect logins that are in progress or finished, by the digest of a secret that the browser holds.
 
 use fairpost::Timestamp;
 use sqlx::Row as _;

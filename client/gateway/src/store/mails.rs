@@ -9,8 +9,8 @@ use super::{Store, address, deliveries, evidence, millis, protocol, tasks, time,
 use crate::model::{Delivery, Factor, Mail, MailOptions, Stage, Step, Task, domain};
 
 impl Store {
-    /// Stores a mail that was sealed, and what is to be done with it. Gives `false`, and changes nothing, if a mail with its fingerprint is there
-    /// already.
+    /// Stores a mail that was sealed, and what is to be done with it. Gives `false`, and changes nothing, if a mail
+    /// with its fingerprint is there already.
     ///
     /// # Errors
     ///

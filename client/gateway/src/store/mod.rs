@@ -1,16 +1,16 @@
-//! What the gateway keeps: all SQL, and the files that belong to mails.
+//! The gateway's storage: all SQL, and the files that belong to mails.
 //!
 //! | table | a row is |
 //! |---|---|
 //! | `mails` | a certified mail as its sender sees it: one recipient, one exchange, one stage |
-//! | `deliveries` | the same as its recipient sees it: a link, and what it takes to open the mail |
+//! | `deliveries` | the same as its recipient sees it: a link, and what is needed to open the mail |
 //! | `reports` | news about a mail for its sender, such as a delay |
 //! | `postings`, `timeline` | a mail's proof of posting; something that happened on its way |
-//! | `tasks` | something that is left to do, from when on, and whether a gateway has leased it |
+//! | `tasks` | a queued task, when it is due, and whether a gateway has leased it |
 //! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
 //! | `pickup_codes`, `pickup_sessions` | the code for a link, and the browsers that have typed it |
 //! | `api_keys`, `api_requests`, `api_webhooks`, `api_calls` | keys, idempotent answers, endpoints, pending events |
-//! | `pickup_logins` | an OpenID Connect login that is under way or finished |
+//! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
 //! | `directories` | when another provider's card directory last answered |
 //!
@@ -18,8 +18,8 @@
 //!
 //! # Guarantees
 //!
-//! - A write is synced before the call returns: SQLite with `synchronous = FULL`, PostgreSQL as it is configured,
-//!   files by `fsync`.
+//! - A write is synced before the call returns: SQLite with `synchronous = FULL`, PostgreSQL as it is configured, files
+//!   by `fsync`.
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`Vault`].
 
 mod api_keys;

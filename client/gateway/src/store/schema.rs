@@ -1,8 +1,8 @@
 //! The schema's version, and the numbered migrations that lead to it.
 //!
 //! Migration `n` turns version `n - 1` into `n`. Once released it never changes: add another. All that are missing run
-//! in one transaction. A database that is up to date gets no DDL, which would queue behind PostgreSQL's locks and
-//! block the writers behind it.
+//! in one transaction. A database that is up to date gets no DDL, which would queue behind PostgreSQL's locks and block
+//! the writers behind it.
 
 use anyhow::{Context as _, ensure};
 use sqlx::{AnyConnection, Executor as _, Row as _};

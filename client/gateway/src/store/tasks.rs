@@ -1,4 +1,5 @@
-//! What is left to do. A task is there until it is done, and whoever takes it leases it: if that gateway dies, another takes it up.
+//! The task queue. A task stays until it is done, and a gateway leases it to run it: if that gateway dies, another
+//! takes it over.
 
 use fairpost::{Protocol, Span, Timestamp};
 use sqlx::{AnyConnection, Row as _};
@@ -12,8 +13,8 @@ pub const LEASE: Span = Span::from_seconds(30);
 /// How long the first notification waits for the proof of posting.
 const POSTING_WAIT: Span = Span::from_seconds(60);
 
-/// How long nobody asks what became of a mail that has just gone out. Most recipients without a card answer on a page here, which says so at
-/// once.
+/// How long nobody asks what became of a mail that has just gone out. Most recipients without a card answer on a page
+/// here, which says so at once.
 const fn first(protocol: Protocol) -> Span {
     match protocol {
         Protocol::Cmp1 => Span::from_seconds(60),
@@ -24,7 +25,6 @@ const fn first(protocol: Protocol) -> Span {
 /// A task that was taken, and how often it was before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeasedTask {
-    /// The task.
     pub task: Task,
     /// How often it was tried.
     pub tries: u32,
@@ -56,7 +56,8 @@ impl Store {
         change.await
     }
 
-    /// Writes what came of a task, in one transaction: the mail's new stage, the tasks that follow from it, and that this one is over.
+    /// Writes what came of a task, in one transaction: the mail's new stage, the tasks that follow from it, and that
+    /// this one is over.
     ///
     /// # Errors
     ///
@@ -79,8 +80,9 @@ impl Store {
         self.put_off(taken, now.plus(LEASE), taken.tries).await
     }
 
-    /// Puts a task back that is to be done again, not before `at`. If it was [hurried](Store::hurry) since it was taken, it stays due at
-    /// once: what it looked at may have changed meanwhile. Only failures in a row count as tries.
+    /// Puts a task back that is to be done again, not before `at`. If it was [hurried](Store::hurry) since it was
+    /// taken, it stays due at once: what it looked at may have changed meanwhile. Only failures in a row count as
+    /// tries.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The endpoints that customers have named, and which of them still need which event.
+//! Customers' webhook endpoints, and the events that are pending for each.
 
 use fairpost::{Address, Timestamp};
 use sqlx::Row as _;
@@ -10,7 +10,6 @@ use crate::model::{Owner, domain};
 /// `due` of a call that is over.
 const OVER: i64 = i64::MAX;
 
-/// An endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) id: String,
@@ -26,7 +25,7 @@ pub(crate) struct Endpoint {
     pub(crate) failing: Option<Timestamp>,
     /// Why it did not take the last event.
     pub(crate) failure: String,
-    /// When it was switched off.
+    /// When it was disabled.
     pub(crate) disabled: Option<Timestamp>,
 }
 
@@ -141,8 +140,8 @@ impl Endpoints {
         Ok(enabled > 0)
     }
 
-    /// All calls of this event. When it is asked for first, they are made: one for each endpoint that is on and wants it. `sender` is the sender of the
-    /// mail that the event is about.
+    /// All calls of this event. When it is asked for first, they are made: one for each endpoint that is on and wants
+    /// it. `sender` is the sender of the mail that the event is about.
     pub(crate) async fn calls(
         &self,
         event: &str,

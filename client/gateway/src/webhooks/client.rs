@@ -1,9 +1,9 @@
-//! Where webhooks may go. Customers name the addresses.
+//! The HTTP client for webhooks. Customers supply the URLs, so it restricts what may be called.
 //!
 //! # Guarantees
 //!
-//! - HTTPS only, and only to what the internet reaches ([`ssrf`](crate::ssrf)). Redirects are not followed.
-//! - Other places are called only if the configuration names them (`api.internal_webhooks`), with scheme, host and port.
+//! - HTTPS only, and only to public IP addresses ([`ssrf`](crate::ssrf)). Redirects are not followed.
+//! - Other URLs are called only if the configuration names them (`api.internal_webhooks`), with scheme, host and port.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,15 +1,16 @@
-//! Tells customers' programs what has become of a mail.
+//! Delivers events about mails to customers' webhook endpoints.
 //!
 //! # Specification
 //!
-//! An event goes to each endpoint by itself: what one has taken it does not get again because another is dead. The task
-//! [`PendingDelivery`](crate::model::Task::Call) of an event stays until each endpoint has it, or was given up (`PAUSES`).
+//! An event goes to each endpoint separately: one that has acknowledged it does not get it again because another is
+//! down. The task [`PendingDelivery`](crate::model::Task::Call) of an event stays until each endpoint has it, or was
+//! given up (`PAUSES`).
 //!
 //! # Guarantees
 //!
-//! - Each endpoint gets each event at least once, and a repeat has the same id (`an_endpoint_that_fails_gets_it_again`).
-//! - A slow endpoint delays no other, and no other task: whoever does the task waits for `MOMENT` at most, and of one endpoint's calls no more than
-//!   `ABREAST` are under way (`a_slow_endpoint_delays_no_other`).
+//! - Each endpoint gets each event at least once, and a retry has the same id (`an_endpoint_that_fails_gets_it_again`).
+//! - A slow endpoint delays no other, and no other task: the worker waits for `MOMENT` at most, and of one endpoint's
+//!   calls no more than `ABREAST` are in progress (`a_slow_endpoint_delays_no_other`).
 
 mod client;
 pub(crate) mod signature;
@@ -33,10 +34,10 @@ use crate::vault::Vault;
 use crate::{config, metrics};
 use client::{PATIENCE, WebhookClient};
 
-/// The pause after each try, in seconds; after the last one, three days after the first try, the event is given up. As the Standard Webhooks
-/// specification has it.
+/// The pause after each try, in seconds; after the last one, three days after the first try, the event is given up. As
+/// the Standard Webhooks specification has it.
 const PAUSES: [u64; 9] = [5, 300, 1800, 7200, 18_000, 36_000, 50_400, 72_000, 86_400];
-/// An endpoint that has taken nothing for so long is switched off.
+/// An endpoint that has taken nothing for so long is disabled.
 const LONGEST_FAILURE: Span = Span::from_seconds(3 * 86_400);
 /// The longest pause that an endpoint can ask for.
 const LONGEST_PAUSE: u64 = 86_400;
@@ -44,7 +45,7 @@ const LONGEST_PAUSE: u64 = 86_400;
 const MOMENT: Duration = Duration::from_secs(1);
 /// After so long a call without an answer is tried again: its gateway has died.
 const LEASE: Span = Span::from_seconds(PATIENCE.as_secs() + 10);
-/// So many calls of one endpoint are under way at most.
+/// So many calls of one endpoint are in progress at most.
 const ABREAST: usize = 32;
 
 /// Calls customers' endpoints. A clone is cheap.
@@ -121,7 +122,7 @@ impl Webhooks {
         Ok(self.post(endpoint, &id, &body.to_string()).await?.err().map(|failure| failure.reason))
     }
 
-    /// Whether no call is under way.
+    /// Whether no call is in progress.
     #[cfg(test)]
     pub(crate) fn is_idle(&self) -> bool {
         self.under_way.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
@@ -225,7 +226,7 @@ impl Failure {
     }
 }
 
-/// One of the calls of an endpoint that may be under way.
+/// One of the calls of an endpoint that may be in progress.
 struct Place {
     under_way: Arc<Mutex<HashMap<String, usize>>>,
     webhook: String,

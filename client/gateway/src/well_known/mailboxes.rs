@@ -1,4 +1,4 @@
-//! The customers' mailboxes, as the provider's mail servers have them in a file.
+//! The customers' mailboxes, from a file that the provider's mail servers use.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};

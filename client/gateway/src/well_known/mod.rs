@@ -1,4 +1,4 @@
-//! This provider's directory: its customers' cards, for whoever asks.
+//! This provider's card directory: serves its customers' cards (certified public keys) under `/.well-known`.
 
 mod mailboxes;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Lengths of time, as people write them: `3d`, `2w`, `14 days`.
+//! Parses durations as people write them: `3d`, `2w`, `14 days`.
 
 use fairpost_proto::ids::Span;
 

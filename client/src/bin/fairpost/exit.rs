@@ -20,7 +20,7 @@ pub(crate) enum Exit {
     Error = 1,
     /// The cluster was reached, and has no quorum just now.
     NoQuorum = 3,
-    /// Evidence does not hold.
+    /// Evidence does not verify.
     Invalid = 4,
     /// A proof holds, and what the mail says was not shown.
     NotShown = 5,
@@ -28,7 +28,7 @@ pub(crate) enum Exit {
     Fraud = 6,
     /// The command was not understood (`EX_USAGE` of sysexits.h).
     Usage = 64,
-    /// No node was reached (`EX_TEMPFAIL`).
+    /// No server was reached (`EX_TEMPFAIL`).
     TryAgain = 75,
 }
 

@@ -1,4 +1,4 @@
-//! From arguments to keys, mails and clients, and from results to files.
+//! Loads the keys, mails and clients that arguments name, and writes results to files.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, IsTerminal, Read, Seek, Write};
@@ -106,8 +106,8 @@ impl Exchange {
     }
 }
 
-/// What `--timeout` means: each node gets a sixth of it, but no less than usual, and not so much that a watch would stay with a
-/// silent one.
+/// What `--timeout` means: each server gets a sixth of it, but no less than usual, and not so much that a watch would
+/// stay with a silent one.
 fn patience(timeout: Span) -> Options {
     const MOST: Duration = Duration::from_secs(30);
     let (usual, deadline) = (Options::default(), Duration::from_millis(timeout.millis()));
@@ -140,7 +140,8 @@ pub(crate) fn not_both(first: &Path, second: &Path) -> Result<(), Usage> {
     Ok(())
 }
 
-/// That a result does not take the place of one of the files that it is made from, by whatever name: there may be no other copy.
+/// That a result does not take the place of one of the files that it is made from, by whatever name: there may be no
+/// other copy.
 pub(crate) fn not_in_place(output: &Path, inputs: &[&Path]) -> Result<(), Usage> {
     let Some(place) = regular(output, io::stdout()) else { return Ok(()) };
     match inputs.iter().find(|input| regular(input, io::stdin()) == Some(place)) {
@@ -167,7 +168,8 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
     saved::text(open(path)?).with_context(|| shown(path))
 }
 
-/// Says what the file at `path` is if it is something else than `expected`: that helps more than what is wrong with it as that.
+/// Says what the file at `path` is if it is something else than `expected`: that helps more than what is wrong with it
+/// as that.
 fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     read: Result<T, E>,
     path: &Path,
@@ -226,8 +228,8 @@ impl Output {
         self.output.as_deref().filter(|path| !is_dash(path))
     }
 
-    /// Where the result goes; none is standard output. Complains before anything is done if it can't be written there, or if
-    /// that is one of `inputs`, which it is made from.
+    /// Where the result goes; none is standard output. Complains before anything is done if it can't be written there,
+    /// or if that is one of `inputs`, which it is made from.
     pub(crate) fn find(&self, inputs: &[&Path]) -> anyhow::Result<Option<Destination>> {
         not_in_place(self.file().unwrap_or(Path::new("-")), inputs)?;
         Ok(self.file().map(Destination::find).transpose()?)
@@ -278,7 +280,8 @@ fn display(text: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs what waits for the network. A name may still be looked up at its end: that can't be broken off, and nobody waits for it.
+/// Runs what waits for the network. A name may still be looked up at its end: that can't be broken off, and nobody
+/// waits for it.
 pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(work);

@@ -1,7 +1,7 @@
 //! `fairpost`: the command of senders, recipients and judges.
 //!
-//! One file for each group of verbs; [`exit`] has the exit codes, [`files`] how arguments become keys, mails and
-//! clients, [`show`] how things are shown. The verbs are thin: what they do is in the library.
+//! One file for each group of subcommands; [`exit`] has the exit codes, [`files`] loads keys, mails and clients,
+//! [`show`] formats the output. The subcommands are thin: what they do is in the library.
 
 /// Says something on standard error. If nobody reads it, there is nobody to tell: `eprintln!` would panic.
 macro_rules! say {

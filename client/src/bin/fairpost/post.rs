@@ -1,4 +1,4 @@
-//! `fairpost post`: by when a mail was posted, whatever becomes of it.
+//! `fairpost post`: gets proof of when a mail was posted, whatever its verdict.
 
 use std::path::Path;
 
@@ -83,7 +83,7 @@ fn tell(posted: &Posted) {
     say!("Posted by {}, confirmed by {}.", posted.time, names(&posted.witnesses));
 }
 
-/// The JSON form of `fairpost verify` for a proof of posting; null where it does not hold.
+/// The JSON form of `fairpost verify` for a proof of posting; null where it does not verify.
 #[derive(Debug, Serialize)]
 pub(crate) struct PostingReport {
     version: u32,

@@ -1,4 +1,4 @@
-//! `fairpost withdraw`, `status` and `proof`, which take a sealed mail's header and no more of it.
+//! `fairpost withdraw`, `status` and `proof`, which need only a sealed mail's header.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,8 +38,8 @@ impl Withdraw {
     }
 }
 
-/// Who asks, the client that asks, and the header of the mail that it is about: the rest may be missing. To be called in a Tokio
-/// runtime.
+/// Who asks, the client that asks, and the header of the mail that it is about: the rest may be missing. To be called
+/// in a Tokio runtime.
 pub(crate) fn load_header(exchange: &Exchange) -> anyhow::Result<(Identity, CachingClient, SealedMail)> {
     let (identity, client) = exchange.asker()?;
     let mut input = open(&exchange.mail)?;

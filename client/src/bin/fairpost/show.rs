@@ -1,4 +1,4 @@
-//! How things are shown: as a table for people, or as JSON for programs (stable, with a version).
+//! The output format: a table for people, or JSON for programs (stable and versioned).
 
 use std::io::{self, ErrorKind, Write as _};
 
@@ -71,7 +71,7 @@ pub(crate) struct MailSummary {
     created: String,
     expires: String,
     size: u64,
-    /// Whether an anchor of the cluster vouches for the sender; none if that was not checked.
+    /// Whether an anchor of the cluster certifies the sender; none if that was not checked.
     pub(crate) sender_vouched_for: Option<bool>,
     /// Why it was not.
     #[serde(skip)]

@@ -1,7 +1,7 @@
-//! The newest trust of each cluster, so that a trust file from years ago still leads to today's servers.
+//! Caches the latest trust file of each cluster, so that a trust file from years ago still leads to today's servers.
 //!
 //! It is cached in the user's state directory (XDG Base Directory Specification) under the cluster's id. The trust file
-//! itself is never changed. The cache can only lead further: it must be of the same cluster, by its key.
+//! itself is never changed. The cache can only add later views: it must have the same cluster key.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};

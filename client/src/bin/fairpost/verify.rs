@@ -1,4 +1,4 @@
-//! `fairpost verify`: what judges do, offline.
+//! `fairpost verify`: verifies a proof offline.
 
 pub(crate) mod evidence;
 mod extra_checks;
@@ -264,14 +264,14 @@ impl Verify {
         let parsed = Misconduct::parse_for(bytes, trust.cluster());
         let conviction = parsed.and_then(|act| misconduct::verify(&act, trust));
         let verdict = match &conviction {
-            Ok(conviction) => ProvenMisconduct {
+            Ok(conviction) => VerifiedMisconduct {
                 culprit: Some(conviction.culprit.to_string()),
                 subject: Some(conviction.subject.clone()),
                 first: Some(conviction.first.clone()),
                 second: Some(conviction.second.clone()),
-                ..ProvenMisconduct::default()
+                ..VerifiedMisconduct::default()
             },
-            Err(_) => ProvenMisconduct { valid: false, ..ProvenMisconduct::default() },
+            Err(_) => VerifiedMisconduct { valid: false, ..VerifiedMisconduct::default() },
         };
         self.print(&verdict, verdict.table(), annex)?;
         conviction.map(|_| Exit::Yes).map_err(Into::into)
@@ -280,7 +280,7 @@ impl Verify {
 
 /// The JSON form of `fairpost verify` for a proof of misconduct; null where nobody is convicted.
 #[derive(Debug, Serialize)]
-struct ProvenMisconduct {
+struct VerifiedMisconduct {
     version: u32,
     valid: bool,
     claim: &'static str,
@@ -290,14 +290,14 @@ struct ProvenMisconduct {
     second: Option<String>,
 }
 
-impl Default for ProvenMisconduct {
+impl Default for VerifiedMisconduct {
     fn default() -> Self {
         let (version, valid, claim) = (VERSION, true, "misconduct");
         Self { version, valid, claim, culprit: None, subject: None, first: None, second: None }
     }
 }
 
-impl ProvenMisconduct {
+impl VerifiedMisconduct {
     fn table(&self) -> String {
         let Self { culprit: Some(culprit), subject: Some(subject), .. } = self else {
             return table(&[("Convicted", "nobody".to_owned())]);
@@ -312,8 +312,8 @@ impl ProvenMisconduct {
     }
 }
 
-/// What the judge found, unless a step before the opening failed; and how the command ends. The mail goes to `out`, and counts
-/// if it was shown.
+/// What the judge found, unless a step before the opening failed; and how the command ends. The mail goes to `out`, and
+/// counts if it was shown.
 fn judge(
     proof: &Proof,
     trust: &Trust,

@@ -111,12 +111,13 @@ pub struct ChannelOptions {
     pub connect_timeout: Duration,
     /// How long a call may take whose own deadline is no earlier; none: as long as it likes. 30 s.
     pub request_timeout: Option<Duration>,
-    /// How often to ask a silent server for a sign of life; none: never. 10 s.
+    /// How often to ask a silent server for a heartbeat; none: never. 10 s.
     pub keepalive: Option<Duration>,
     /// How long to wait for that sign before the connection is given up. 5 s.
     pub keepalive_timeout: Duration,
-    /// Whether to ask also while no call is under way. True. Without it, where the system can do that (TCP_USER_TIMEOUT, RFC
-    /// 5482), a connection is still given up when what was last sent on it is not acknowledged in those times.
+    /// Whether to ask also while no call is in progress. True. Without it, where the system can do that
+    /// (TCP_USER_TIMEOUT, RFC 5482), a connection is still given up when what was last sent on it is not acknowledged
+    /// in those times.
     pub keepalive_idle: bool,
 }
 
@@ -245,8 +246,8 @@ async fn dial(target: &Target, silence: Option<Duration>) -> io::Result<TcpStrea
     Ok(socket)
 }
 
-/// The addresses of a server. To look a name up can't be broken off, and takes a thread of its own: a runtime that ends waits for all that is done in
-/// its threads.
+/// The addresses of a server. To look a name up can't be broken off, and takes a thread of its own: a runtime that ends
+/// waits for all that is done in its threads.
 async fn look_up(target: &Target) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = target.host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, target.port)]);
@@ -260,8 +261,9 @@ async fn look_up(target: &Target) -> io::Result<Vec<SocketAddr>> {
     finding.await.map_err(io::Error::other)?
 }
 
-/// A connection to whichever of these addresses takes one first. They are tried in their order, each as soon as the one before
-/// has failed or had its [`HEAD_START`]: one that drops packets, as IPv6 does where it leads nowhere, takes no time from the others.
+/// A connection to whichever of these addresses takes one first. They are tried in their order, each as soon as the one
+/// before has failed or had its [`HEAD_START`]: one that drops packets, as IPv6 does where it leads nowhere, takes no
+/// time from the others.
 async fn first_of(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     let mut under_way = FuturesUnordered::new();

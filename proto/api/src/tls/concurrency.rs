@@ -1,4 +1,4 @@
-//! Who may hold how many places. No clock and no sockets in here: what comes in is counted, and what goes out.
+//! Concurrency limits, per key and in total. This module only counts: it has no clock and no sockets.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use fairpost_proto::ids::KeyId;
 
-/// Whom an address stands for: an IPv4 address for itself, an IPv6 address for its network of 64 bits, which is what one
-/// customer gets.
+/// Whom an address stands for: an IPv4 address for itself, an IPv6 address for its network of 64 bits, which is what
+/// one customer gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Source(IpAddr);
 
@@ -135,7 +135,7 @@ impl Connections {
         self.known.taken()
     }
 
-    /// Handshakes that are under way.
+    /// Handshakes that are in progress.
     pub fn handshakes(&self) -> u64 {
         self.handshakes.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! The rules of a handshake, for rustls.
+//! The rustls configuration and certificate verifiers.
 
 use std::sync::{Arc, OnceLock};
 

@@ -63,8 +63,8 @@ impl Connection {
         self.port
     }
 
-    /// Notes that a request has come. It is under way until what this gives is dropped; a connection with none under
-    /// way for long is cut.
+    /// Notes that a request has come. It is in progress until what this gives is dropped; a connection with none in
+    /// progress for long is cut.
     pub fn begin(self: &Arc<Self>) -> InFlightGuard {
         let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open += 1;
@@ -94,7 +94,7 @@ impl Connection {
         !self.proven.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Ends the connection at once, with all that is under way on it.
+    /// Ends the connection at once, with all that is in progress on it.
     pub fn cut(&self) {
         self.cut.store(true, Ordering::Relaxed);
         self.driver.wake();
@@ -122,7 +122,7 @@ impl Connection {
     }
 }
 
-/// A request that is under way.
+/// A request that is in progress.
 #[derive(Debug)]
 pub struct InFlightGuard(Arc<Connection>);
 

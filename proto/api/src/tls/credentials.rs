@@ -1,4 +1,4 @@
-//! One's own TLS key, and the certificate that says for whom it speaks.
+//! The local TLS key, and the certificate that binds it to an identity.
 
 use std::fmt;
 use std::sync::Arc;
@@ -140,8 +140,8 @@ impl Credentials {
         &self.peer
     }
 
-    /// From now on `new` is shown in these credentials' place, by servers and clients that were made with them or a clone of them, on
-    /// new connections.
+    /// From now on `new` is shown in these credentials' place, by servers and clients that were made with them or a
+    /// clone of them, on new connections.
     pub fn replace(&self, new: &Self) {
         self.shown.0.store(new.shown.0.load_full());
     }

@@ -30,8 +30,8 @@ use super::yielding::YieldingReader;
 const EXHAUSTED: Duration = Duration::from_millis(100);
 /// How many bytes of a stranger's connection are read before others are let in.
 const PORTION: usize = 8 * 1024;
-/// How long, in milliseconds, a peer may take nothing of what is sent to it. The system looks after that: where nothing can be sent, no ping
-/// finds out.
+/// How long, in milliseconds, a peer may take nothing of what is sent to it. The system looks after that: where nothing
+/// can be sent, no ping finds out.
 #[cfg(target_os = "linux")]
 const SILENCE: u32 = 30_000;
 
@@ -40,7 +40,7 @@ const SILENCE: u32 = 30_000;
 pub struct IncomingOptions {
     /// How long a handshake may take. 5 s.
     pub handshake_timeout: Duration,
-    /// How many handshakes may be under way; at least 1. One more, and the oldest gives way: a flood of silent
+    /// How many handshakes may be in progress; at least 1. One more, and the oldest gives way: a flood of silent
     /// connections then costs its sender more than a honest client, which is done in a round trip or two. 512.
     pub max_handshakes: usize,
     /// How many of them may come from one [`Source`]; one more, and the oldest of that source gives way. 64.
@@ -89,7 +89,7 @@ pub struct ConnectInfo {
 
 /// Connections with a finished handshake, for tonic's `serve_with_incoming_shutdown`.
 ///
-/// The configuration is read anew for each connection, so that storing another one in the `ArcSwap` changes the
+/// The configuration is read again for each connection, so that storing another one in the `ArcSwap` changes the
 /// certificate without a restart. What goes wrong with one connection ends that connection, and is logged at level
 /// debug; this stream never ends and yields no error. Dropping it closes the listener and all unfinished handshakes.
 pub struct Incoming {
@@ -262,7 +262,7 @@ impl Acceptor {
     }
 }
 
-/// Counts a handshake while it is under way.
+/// Counts a handshake while it is in progress.
 struct Handshake(Arc<AtomicU64>);
 
 impl Handshake {

@@ -1,18 +1,18 @@
-//! TLS between nodes, clients and operators, pinned to identity keys.
+//! TLS between servers, clients and operators, pinned to identity keys.
 //!
 //! # Specification
 //!
-//! Nobody issues certificates here. Whoever wants to be recognised signs, with an Ed25519 identity key, a binding for a
-//! TLS key ([`fairpost_proto::binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession
-//! of the TLS key, and the binding says which identity it speaks for.
+//! There is no CA. A peer that wants to authenticate signs, with an Ed25519 identity key, a binding for a TLS key
+//! ([`fairpost_proto::binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession of the
+//! TLS key, and the binding says which identity it speaks for.
 //!
 //! - A client names the identity that it wants at the other end ([`Pin`]), and gets a connection to nobody else.
-//! - A server asks for a certificate and does without. It takes any that proves possession and carries a binding;
-//!   who may do what is for each service to say, call by call, from [`ConnectInfo`] and the view of the day.
+//! - A server asks for a certificate but does not require one. It accepts any that proves possession and carries a
+//!   binding; each service authorizes each call, from [`ConnectInfo`] and the current view.
 //!
-//! TLS 1.3, and 1.2 for clients of other makes; both with the algorithms of rustls and *ring*. The certificate's names
-//! and dates are there for those other clients. Here only the binding counts: what ends an identity is the view.
-//! Sessions are not resumed, so that every connection proves possession anew.
+//! TLS 1.3, and 1.2 for third-party clients; both with the algorithms of rustls and *ring*. The certificate's names and
+//! dates are there for those other clients. Here only the binding counts: an identity is valid as long as the view
+//! lists it. Sessions are not resumed, so that every connection proves possession again.
 //!
 //! # Relies on
 //!
@@ -25,9 +25,9 @@
 //! - The key whose digest is compared is the key that the handshake proves: both come from one parser.
 //! - A pinned client talks to the holder of the pinned identity only: [`client_config`] (tests
 //!   `a_client_refuses_another_identity`, `a_client_refuses_a_forged_binding`).
-//! - A connection that says nothing delays no other: [`Incoming`] (test `a_silent_connection_delays_nobody`).
-//! - Strangers, however many, take no place of members and operators: [`IsKnownPeer`] (test
-//!   `strangers_take_no_place_of_those_who_are_known`). Without a request they are cut (test
+//! - A connection that sends nothing delays no other: [`Incoming`] (test `a_silent_connection_delays_nobody`).
+//! - Unknown clients, however many, can't displace members and operators: [`IsKnownPeer`] (test
+//!   `strangers_take_no_place_of_those_who_are_known`). Without a request they are disconnected (test
 //!   `a_connection_without_a_request_is_cut`), also where nothing can be written (test
 //!   `a_connection_that_takes_nothing_is_cut_as_well`).
 

@@ -1,4 +1,4 @@
-//! Reading in portions, so that one connection with much to say does not keep a thread from all others.
+//! A reader that yields to the runtime regularly, so that one busy connection can't monopolize a thread.
 
 use std::io;
 use std::pin::Pin;

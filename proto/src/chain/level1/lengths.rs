@@ -1,7 +1,7 @@
-//! That no length in DER goes beyond the bytes that are there.
+//! Checks that no DER length exceeds the input.
 //!
-//! x509-cert makes room for a value before it looks whether the value is there, up to 256 MiB for a certificate of a few
-//! bytes. So lengths are checked before it gets to see them.
+//! x509-cert allocates memory for a value before it checks whether the value is there, up to 256 MiB for a certificate
+//! of a few bytes. So lengths are checked before it gets to see them.
 
 /// More levels than any certificate needs.
 const MAX_DEPTH: usize = 24;

@@ -1,8 +1,8 @@
-//! The values of each SET in DER's order.
+//! Sorts the values of each SET into DER's order.
 //!
-//! Authorities write the attributes of a name in any order. x509-cert sorts them by insertion, which takes milliseconds
-//! for hundreds that come in reverse, and next to nothing for those that are in order. So they are put in order before it
-//! gets to see them. To refuse them would undo proofs that hold.
+//! CAs write the attributes of a name in any order. x509-cert sorts them by insertion, which takes milliseconds for
+//! hundreds that come in reverse, and next to nothing for those that are in order. So they are put in order before it
+//! gets to see them. To refuse them would invalidate existing proofs.
 
 use std::iter;
 

@@ -1,4 +1,4 @@
-//! The keys to a bucket, where Amazon's own tools have them: in the environment, else in a credentials file.
+//! S3 credentials, from where Amazon's own tools read them: the environment, or else a credentials file.
 
 use std::env;
 use std::fs;

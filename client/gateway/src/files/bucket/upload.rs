@@ -1,4 +1,4 @@
-//! A file on its way to a bucket: read piece by piece, as fast as the network takes it.
+//! Streams a file to a bucket, with backpressure.
 
 use std::io::{self, Read as _, Seek as _};
 use std::pin::Pin;

@@ -66,7 +66,8 @@ pub(super) fn sniff(head: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// A name that stays in its folder, shows its true ending and has no control characters. None if nothing is left of it.
+/// A name that stays in its directory, shows its true ending and has no control characters. None if nothing is left of
+/// it.
 pub(crate) fn safe(name: &str) -> Option<String> {
     // Some clients send the whole Windows path. Any other slash is part of the name, as in "Invoice 12/2026".
     let is_path = name.get(1..3) == Some(":\\");
@@ -94,7 +95,8 @@ fn is_hidden(letter: char) -> bool {
         || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// A `Content-Disposition` that has the file saved under this name (RFC 6266 §4.3): once for all browsers, and once in Unicode.
+/// A `Content-Disposition` that has the file saved under this name (RFC 6266 §4.3): once for all browsers, and once in
+/// Unicode.
 pub(crate) fn disposition(name: &str) -> String {
     let simple: String =
         name.chars()

@@ -3,8 +3,7 @@
 //! # Guarantees
 //!
 //! - A notification is retried until Postfix accepts it, whatever Postfix answers.
-//! - It has the null sender and is marked as automatic, so that no machine answers it. A repeat has the same
-//!   Message-ID.
+//! - It has the null sender and is marked as automatic, so that no machine answers it. A retry has the same Message-ID.
 //! - The opening goes with the first one, and is then deleted, unless the sender's domain has opted in.
 //! - An outsider's mail is passed on only as an attachment, and through the port that signs nothing if there is one.
 

@@ -1,4 +1,4 @@
-//! One mail to a sender, in the thread of her own, put together paragraph by paragraph.
+//! Builds one notification to a sender, in the thread of the original mail.
 
 use std::sync::Arc;
 

@@ -43,7 +43,7 @@ impl Check {
     }
 }
 
-/// That the cluster believes an identity; else why not, and what to do.
+/// That the cluster trusts an identity; else why not, and what to do.
 pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> Result<(), String> {
     let Ok(trust) = trust_cache::load(cluster) else { return Ok(()) };
     match identity.standing(Some(&trust), now).problem {

@@ -36,7 +36,7 @@ impl Recipient {
         }
     }
 
-    /// Checks that the cluster believes the card, if there is one.
+    /// Checks that the cluster trusts the card, if there is one.
     pub(super) fn check(&self, trust: &Trust, now: Timestamp) -> anyhow::Result<()> {
         match self {
             Self::Card(path, card) => card.check(trust, now).with_context(|| path.display().to_string()),

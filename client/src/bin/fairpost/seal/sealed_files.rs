@@ -1,4 +1,4 @@
-//! Where sealed mails go: to standard output, to a file, or each to a file of its own in a folder.
+//! Where sealed mails go: to standard output, to a file, or each to a file of its own in a directory.
 
 use std::fs;
 use std::io::{self, IsTerminal as _, Read};
@@ -28,7 +28,8 @@ pub(crate) enum SealedFiles {
 }
 
 impl SealedFiles {
-    /// Finds the place for `count` sealed mails, and changes nothing. `inputs` is what they are made from; none of it is replaced.
+    /// Finds the place for `count` sealed mails, and changes nothing. `inputs` is what they are made from; none of it
+    /// is replaced.
     pub(crate) fn find(
         output: Option<&Path>,
         count: usize,
@@ -100,7 +101,7 @@ impl SealedFiles {
         Ok(())
     }
 
-    /// Writes one of them, whole or not at all. Gives the file in the folder.
+    /// Writes one of them, whole or not at all. Gives the file in the directory.
     pub(crate) fn write(
         &mut self,
         recipient: &Address,
@@ -118,7 +119,7 @@ impl SealedFiles {
         Ok(path)
     }
 
-    /// Takes back what was written into the folder: so the same command can be given again.
+    /// Takes back what was written into the directory: so the same command can be given again.
     pub(crate) fn take_back(self) {
         if let Self::Folder { written, .. } = self {
             for path in written {

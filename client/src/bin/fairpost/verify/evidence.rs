@@ -1,4 +1,4 @@
-//! Finds the proof in what a judge was given.
+//! Finds the proof in the file that `fairpost verify` was given.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Seek as _};

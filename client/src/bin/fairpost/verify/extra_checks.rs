@@ -1,4 +1,4 @@
-//! What `fairpost verify` reports beside the proof: the posting, the commitment, the authentication and the seal.
+//! What `fairpost verify` reports besides the proof: the posting, the commitment, the authentication and the seal.
 
 use std::io::Seek as _;
 
