@@ -26,7 +26,7 @@ use fairpost_proto::sealed::Salt;
 use fairpost_proto::terms::Terms;
 use ring::digest::{Context, SHA256};
 
-use crate::mail::walk::{self, Leaf, Taken, Visitor};
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
 use crate::spool::Spool;
 use crate::{certificate, mail};
 
@@ -139,14 +139,14 @@ struct Search {
 }
 
 impl Visitor for Search {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<Taken, mail::Error> {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
         if !leaf.head.starts_with(MAGIC) {
-            return Ok(Taken::Nothing);
+            return Ok(VisitResult::Nothing);
         }
         if self.found.is_none() || leaf.head.starts_with(&self.wanted) {
             self.found = Some(Spool::of(content)?);
         }
-        Ok(Taken::All)
+        Ok(VisitResult::All)
     }
 }
 

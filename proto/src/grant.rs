@@ -25,7 +25,7 @@ pub enum Error {
     #[error("grant: {0}")]
     Cose(#[from] cose::Error),
     /// It lets somebody else lead, or at another time.
-    #[error("the election grant is {found:?}, expected {expected:?}")]
+    #[error("the grant is {found:?}, expected {expected:?}")]
     Other {
         /// What it should be.
         expected: Grant,

@@ -18,7 +18,7 @@
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`ca`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
+//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`provider_ca`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
@@ -34,7 +34,6 @@ pub mod api;
 pub mod backup;
 pub mod brand;
 mod breaker;
-pub mod ca;
 pub mod cards;
 pub mod certify;
 pub mod check;
@@ -58,6 +57,7 @@ pub mod model;
 pub mod monitor;
 pub mod oidc;
 pub mod pickup;
+pub mod provider_ca;
 pub mod queue;
 pub mod run;
 pub mod seal;

@@ -11,7 +11,7 @@ use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
 use super::SELF_DESCRIBED;
 use super::load::{Budget, MAX_BYTES, MAX_OBJECTS, is_too_large};
-use crate::mail::walk::{self, Leaf, Taken, Visitor};
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
 use crate::mail::{self, MAGIC};
 use crate::opening;
 use crate::saved::Kind;
@@ -132,12 +132,12 @@ struct Search {
 }
 
 impl Visitor for Search {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<Taken, mail::Error> {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
         if !is_pdf(&leaf.head) {
-            return Ok(Taken::Nothing);
+            return Ok(VisitResult::Nothing);
         }
         if matches!(self.problem, Some(ReadError::TooSlow)) {
-            return Ok(Taken::All);
+            return Ok(VisitResult::All);
         }
         match take_out(content, &mut self.budget) {
             Ok((contents, pdf)) => drop(self.found.insert(contents, pdf)),
@@ -146,7 +146,7 @@ impl Visitor for Search {
             // A mail may have other documents beside the certificate.
             Err(problem) => drop(self.problem.get_or_insert(problem)),
         }
-        Ok(Taken::All)
+        Ok(VisitResult::All)
     }
 }
 

@@ -7,7 +7,7 @@ use std::io::{self, BufReader, Read};
 use super::body::{Body, Encoding, begins_run};
 use super::fields::{self, Kind, Part};
 use super::lines::{Lines, PartEnd};
-use super::normalize::{normalize, peek};
+use super::normalize::{peek, plain};
 use super::{Error, MAX_FORWARDED, MAX_NESTED, signed, tnef};
 
 /// How many texts within each other are looked into for mails, and for what stands there in base64.

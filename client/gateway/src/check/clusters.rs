@@ -9,8 +9,8 @@ use fairpost::{Trust, trust};
 use tokio::time::timeout;
 
 use super::{Check, Finding, Level};
-use crate::ca::{self, CaRole};
 use crate::config::{self, Config};
+use crate::provider_ca::{self, CaRole};
 
 /// A domain that is nobody's (RFC 2606), and that no CA is bound to.
 const ELSEWHERE: &str = "elsewhere.invalid";
@@ -30,7 +30,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         };
         checks.push(reached(check, cluster, &trust, patience).await);
         checks.extend(
-            ca::all(config)
+            provider_ca::all(config)
                 .map(|(certified, folder)| believes(config, &cluster.name, &trust, certified, folder)),
         );
     }
@@ -68,7 +68,7 @@ async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, pat
 /// Whether the cluster trusts whom a CA certifies: all whom it is for, and no others.
 fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folder: &Path) -> Finding {
     let (check, key) = (Check { name: "authority in the cluster's view", subject: name }, certified.key());
-    let at = |domain: &str| ca::is_believed(domain, folder, trust, fairpost::now());
+    let at = |domain: &str| provider_ca::is_believed(domain, folder, trust, fairpost::now());
     let refused = config.customers.iter().find_map(|domain| at(domain).err());
     match (certified, refused, at(ELSEWHERE).is_ok()) {
         (_, Some(error), _) => check.fails(

@@ -6,14 +6,14 @@ use std::path::Path;
 use super::{Check, Finding, Level, there};
 
 use crate::vault::Vault;
-use crate::{Config, ca, localhost};
+use crate::{Config, localhost, provider_ca};
 
 /// A CA whose certificate ends within so many days is to be replaced: clusters that know the next one take a while.
 const SOON: u64 = 180;
 
 pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let mut checks = vec![keys(config), recovery(config)];
-    checks.extend(ca::all(config).map(|(certified, folder)| ends(config, certified, folder)));
+    checks.extend(provider_ca::all(config).map(|(certified, folder)| ends(config, certified, folder)));
     checks.push(data(config));
     if checks.last().is_some_and(|data| data.level <= Level::Note) {
         checks.extend(super::database::look(config).await);
@@ -48,10 +48,10 @@ fn recovery(config: &Config) -> Finding {
     check.ok(format!("{} more keys can decrypt the secrets in the database", config.recovery.len()))
 }
 
-fn ends(config: &Config, certified: ca::CaRole, folder: &Path) -> Finding {
+fn ends(config: &Config, certified: provider_ca::CaRole, folder: &Path) -> Finding {
     let check = Check { name: "authority", subject: certified.key() };
     let now = fairpost::now();
-    let end = match ca::end(config, folder, now) {
+    let end = match provider_ca::end(config, folder, now) {
         Ok(end) => end,
         Err(error) => {
             let advice = "the directory must contain ca.crt and ca.key (mode 0600); `fairpostctl ca init` creates \

@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use fairpost::{address, ca, trust};
 
 use crate::model::domain;
-use crate::{ca, vault};
+use crate::{provider_ca, vault};
 
 /// The package's templates, which are for `example.org`.
 const POSTFIX: [(&str, &str); 4] = [
@@ -51,7 +51,7 @@ pub fn run(setup: &Setup) -> anyhow::Result<String> {
             .to_owned();
     let cluster = trust::load(&setup.trust).with_context(|| setup.trust.display().to_string())?;
     if let Some(ca) = &setup.ca {
-        ca::is_believed(&domain, ca, &cluster, now)
+        provider_ca::is_believed(&domain, ca, &cluster, now)
             .with_context(|| format!("the CA in {} can't be used with this cluster", ca.display()))?;
     }
     let own = ["gateway.toml", "gateway.key", "cluster.trust", "ca", "postfix", "install.sh"]

@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 use crate::metrics::{recorder, seconds};
-use crate::{Gateway, ca, localhost, store};
+use crate::{Gateway, localhost, provider_ca, store};
 
 /// The pause between two looks at the database.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -106,8 +106,8 @@ async fn count(gateway: &Gateway) -> store::Result<()> {
     if let Some(seal) = &gateway.seal {
         gauge!("fairpost_gateway_seal_not_after_timestamp_seconds").set(seconds(seal.expires()));
     }
-    for (name, directory) in ca::all(&gateway.config) {
-        if let Ok(end) = ca::end(&gateway.config, directory, fairpost::now()) {
+    for (name, directory) in provider_ca::all(&gateway.config) {
+        if let Ok(end) = provider_ca::end(&gateway.config, directory, fairpost::now()) {
             let name = name.word();
             gauge!("fairpost_gateway_authority_not_after_timestamp_seconds", "authority" => name)
                 .set(seconds(end));

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::read::{ReadError, decision, download, note};
+use super::read::{ReadError, answer, download, note};
 use super::recipient;
 use super::visit::{MailState, Visit};
 use crate::evidence;

@@ -4,7 +4,7 @@ use axum::response::Response;
 use fairpost::spool::Spool;
 use maud::{Markup, html};
 
-use super::read::{ReadError, decision, download, open};
+use super::read::{ReadError, answer, download, open};
 use super::recipient::{self, OpenError};
 use super::visit::Visit;
 

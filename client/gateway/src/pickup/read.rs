@@ -12,7 +12,7 @@ use futures::stream;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
 
-use super::opened::render::{Body as Text, Rendered};
+use super::opened::render::{Body as Text, RenderedMail};
 use super::opened::{Attachment, Omission, Outline, Role, names};
 use super::recipient::{self, OpenError};
 use super::visit::{Visit, no_mail};
@@ -141,7 +141,7 @@ async fn whole_page(visit: &Visit) -> Result<Response, ReadError> {
     Ok(page::page(visit, StatusCode::OK, subject, "/mail", &content))
 }
 
-fn body(visit: &Visit, outline: &Outline, rendered: &Rendered) -> Markup {
+fn body(visit: &Visit, outline: &Outline, rendered: &RenderedMail) -> Markup {
     let address = visit.path("/mail/text");
     // Then there may be text that the page could not get at.
     let is_closed =
@@ -160,7 +160,7 @@ fn body(visit: &Visit, outline: &Outline, rendered: &Rendered) -> Markup {
 }
 
 /// What the page leaves out, with the download that has it all.
-fn omissions(visit: &Visit, rendered: &Rendered) -> Markup {
+fn omissions(visit: &Visit, rendered: &RenderedMail) -> Markup {
     let text = |omission: &Omission| match omission {
         Omission::Encrypted => visit.say("read-encrypted"),
         Omission::Wrapper => visit.say("read-wrapper"),
@@ -181,7 +181,7 @@ fn omissions(visit: &Visit, rendered: &Rendered) -> Markup {
     }
 }
 
-fn files(visit: &Visit, files: &[Attachment], rendered: &Rendered) -> Markup {
+fn files(visit: &Visit, files: &[Attachment], rendered: &RenderedMail) -> Markup {
     let (mut attachments, mut pictures, mut sources) = (Vec::new(), Vec::new(), Vec::new());
     for (index, file) in files.iter().enumerate() {
         let address = visit.path(&format!("/mail/files/{}", index + 1));

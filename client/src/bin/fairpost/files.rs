@@ -20,7 +20,7 @@ use fairpost::spool::Spool;
 use fairpost::trust::{self, Trust};
 use fairpost_proto::ids::Span;
 
-use crate::duration::duration;
+use crate::duration::span;
 use crate::exit::Usage;
 use crate::trust_cache::{self, CachingClient};
 

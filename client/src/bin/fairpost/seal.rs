@@ -21,7 +21,7 @@ use fairpost::{Address, address};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 
-use crate::duration::{duration, in_units};
+use crate::duration::{in_units, span};
 use crate::exit::{Exit, Usage};
 use crate::files::{
     Cluster, IdentityArgs, ReadSeek, block_on, named, not_both, not_in_place, open_twice, shown,

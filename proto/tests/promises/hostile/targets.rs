@@ -5,7 +5,7 @@ use fairpost_proto::approval::{Approval, ApprovedProposal};
 use fairpost_proto::binding::Binding;
 use fairpost_proto::card::{self, Card};
 use fairpost_proto::ceremony::{
-    self, Action, Ceremony, Kept, Kind, Message, NewShares, ResharingTranscript, Transcript,
+    self, Action, Ceremony, Kind, MemberSecrets, Message, NewShares, ResharingTranscript, Transcript,
 };
 use fairpost_proto::chain::{Anchor, Chain, key_id};
 use fairpost_proto::change::{ApprovedChange, ChangeApproval};
@@ -293,7 +293,7 @@ fn what_is_said_and_kept_in_a_key_ceremony() {
         }))
         .seed(said(Kind::Dealing)),
         target(Target::one_encoding("ceremony-kept", |bytes| {
-            Kept::parse(bytes).map(|kept| kept.to_bytes().to_vec())
+            MemberSecrets::parse(bytes).map(|kept| kept.to_bytes().to_vec())
         }))
         .seed(kept.to_bytes().to_vec()),
         Target::one_encoding("proposal", |bytes| {
@@ -343,7 +343,7 @@ fn what_comes_before_and_after_a_resharing() {
         }))
         .seed(transcript),
         heavy(Target::one_encoding("resharing-kept", |bytes| {
-            Kept::parse(bytes).map(|kept| kept.to_bytes().to_vec())
+            MemberSecrets::parse(bytes).map(|kept| kept.to_bytes().to_vec())
         }))
         .seed(vectors::kept_in_resharing().to_bytes().to_vec()),
     ]);

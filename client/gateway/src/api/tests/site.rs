@@ -9,7 +9,7 @@ use fairpost::{Address, Protocol, Span, Timestamp};
 use serde_json::Value;
 use tower::ServiceExt as _;
 
-use super::openapi;
+use super::conformance;
 use crate::api::keys;
 use crate::api::openapi;
 use crate::api::problem::{self, Problem};
@@ -102,7 +102,7 @@ impl Site {
         let (parts, body) = response.into_parts();
         let body = to_bytes(body, usize::MAX).await.unwrap().to_vec();
         let answer = ApiResponse { status: parts.status.as_u16(), headers: parts.headers, body };
-        openapi::expect_described(&DOCUMENT, &method, path, &answer);
+        conformance::expect_described(&DOCUMENT, &method, path, &answer);
         answer
     }
 

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::sleep;
 
-use super::{Site, openapi};
+use super::{Site, conformance};
 use crate::api::openapi;
 use crate::model::Progress;
 use crate::model::{Mail, Stage};
@@ -103,7 +103,7 @@ async fn events_are_signed_and_come_once() {
     let header = |name: &str| headers[name].to_str().unwrap().to_owned();
     let event: Value = serde_json::from_slice(&body).unwrap();
     let document = openapi::document();
-    openapi::expect_fits(&document, &json!({"$ref": "#/components/schemas/Event"}), &event, "event");
+    conformance::expect_fits(&document, &json!({"$ref": "#/components/schemas/Event"}), &event, "event");
     // The mail goes on, and the event is about what was.
     assert_eq!(
         (&event["type"], &event["data"]["stage"], &event["id"]),
