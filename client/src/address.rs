@@ -1,8 +1,9 @@
-//! Addresses as people type them, in the one form that all signatures have.
+//! Normalizes mail addresses to the canonical form that is signed.
 //!
-//! Terms name addresses with domains in lower case and ASCII only ([`Address`]), and level 1 compares them byte by byte. Capitals in a
-//! domain mean nothing (RFC 5321 §2.4), and one with other letters has a form in ASCII (RFC 5891): both are written as needed.
-//! In front of the `@` every letter stays as it is: there, only the domain's own server knows what capitals mean.
+//! Terms name addresses with domains in lower case and ASCII only ([`Address`]), and level 1 compares them byte by
+//! byte. Domains are case-insensitive (RFC 5321 §2.4), and an internationalized domain has an ASCII form (RFC 5891):
+//! both are converted. The local part stays as it is, because only the domain's own server knows whether its case
+//! matters.
 
 use fairpost_proto::terms::{Address, AddressError};
 
@@ -15,15 +16,15 @@ const SHOWN: usize = 80;
 pub enum Error {
     /// There are letters in front of the `@` that no signature can have.
     #[error(
-        "{found:?} can't be used: in front of the @, Fairpost takes a to z, 0 to 9 and signs such as . - _ + only. Ask your \
-         mail provider for a second address (an alias) without other letters"
+        "{found:?} can't be used: in front of the @, Fairpost accepts a to z, 0 to 9 and signs such as . - _ + \
+         only. Ask your mail provider for a second address (an alias) without other letters"
     )]
     LocalPart {
         /// What was typed.
         found: String,
     },
     /// No domain is called so.
-    #[error("{found:?} is no address: no domain can have the name behind the @")]
+    #[error("{found:?} is not a valid address: the part after the @ is not a domain name")]
     Domain {
         /// What was typed.
         found: String,

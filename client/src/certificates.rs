@@ -1,7 +1,7 @@
-//! Certificates as authorities hand them out: in PEM, DER or PKCS #7, in any order, with others beside them.
+//! X.509 certificates as CAs deliver them: in PEM, DER or PKCS #7, in any order, possibly with unrelated ones.
 //!
-//! Windows' authorities save `.cer` (DER or PEM) and `.p7b` (PKCS #7), others send PEM with texts between, or a whole bundle. All
-//! of that is read. Which certificate is whose is known by its key, and what leads up from it by names and signatures:
+//! Windows' CAs save `.cer` (DER or PEM) and `.p7b` (PKCS #7), others send PEM with texts between, or a whole bundle.
+//! All of that is read. The owner's certificate is found by its key, and its chain by names and signatures:
 //! [`Identity::certify`](crate::Identity::certify).
 
 pub(crate) mod asn1;
@@ -14,9 +14,12 @@ use fairpost_proto::armor;
 
 pub(crate) use asn1::{addresses, is_signed_with_rsa};
 pub use content::Content;
-use content::Found;
+use content::FileContents;
 
 use crate::{pem, saved};
+
+/// The preferred name of [`Content`].
+pub type UnexpectedContent = Content;
 
 /// The largest file that is read.
 pub const MAX_BYTES: usize = 4 * 1024 * 1024;
@@ -27,7 +30,7 @@ pub const MAX_BYTES: usize = 4 * 1024 * 1024;
 pub enum Error {
     /// It is larger than any that is read.
     #[error(
-        "more than {MAX_BYTES} bytes, which is more than any certificates take: leave only those that are needed"
+        "the file has more than {MAX_BYTES} bytes, too many for certificates: leave only those that are needed"
     )]
     TooLarge,
     /// There is no certificate in it.
@@ -43,7 +46,7 @@ pub enum Error {
         found: Content,
     },
     /// There are several requests in it, and nothing says which one is meant.
-    #[error("expected one certificate request, found {found}: leave only the one that is meant")]
+    #[error("expected one certificate request, found {found}: leave only the one that you mean")]
     SeveralRequests {
         /// How many.
         found: usize,
@@ -52,7 +55,7 @@ pub enum Error {
     #[error("{0}")]
     Closed(String),
     /// A block in it is cut short, or damaged.
-    #[error("{0}. Save the file again from where it came")]
+    #[error("{0}. Save the file again from its source")]
     Damaged(pem::Error),
 }
 
@@ -63,7 +66,7 @@ pub struct CertificateBundle {
 }
 
 impl CertificateBundle {
-    /// Reads all certificates in a file, in whatever form an authority gave them.
+    /// Reads all certificates in a file, in whatever form a CA gave them.
     ///
     /// # Errors
     ///
@@ -126,11 +129,11 @@ fn first(others: &[Content]) -> Content {
 }
 
 /// All that is in a file, or in a mail that brought it, and what is wrong with a part that can't be read.
-fn read(file: &[u8]) -> Result<(Found, Option<pem::Error>), Error> {
+fn read(file: &[u8]) -> Result<(FileContents, Option<pem::Error>), Error> {
     if file.len() > MAX_BYTES {
         return Err(Error::TooLarge);
     }
-    let (mut found, mut damage) = (Found::default(), None);
+    let (mut found, mut damage) = (FileContents::default(), None);
     // What can't be looked into, such as PKCS #12, may still be known by its own bytes.
     found.add(file);
     let walked = saved::pieces(file, |piece| {

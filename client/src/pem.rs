@@ -20,13 +20,13 @@ const LINE: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A block does not end, or ends as another.
-    #[error("the {label} block has no -----END {label}----- line: the file is cut short")]
+    #[error("the {label} block has no -----END {label}----- line: the file is truncated")]
     Unended {
         /// Its label.
         label: String,
     },
     /// What is in a block is no base64.
-    #[error("the {label} block is no base64")]
+    #[error("the {label} block is not valid base64")]
     Base64 {
         /// Its label.
         label: String,
@@ -77,8 +77,8 @@ pub(crate) fn parse(text: &str) -> Result<(&str, Vec<Block>), Error> {
     Ok((preamble, blocks))
 }
 
-/// What the armoured block of this label holds; `several` makes the error for so many that differ. A saved mail may have the
-/// same block again, as HTML or quoted: one that can't be read is passed over if another can.
+/// What the armoured block of this label holds; `several` makes the error for so many that differ. A saved mail may
+/// have the same block again, as HTML or quoted: one that can't be read is passed over if another can.
 pub(crate) fn only<E: From<armor::Error>>(
     label: &'static str,
     text: &str,

@@ -3,7 +3,8 @@
 //! # Specification
 //!
 //! The leader gives each entry a sequence one above the last, the digest of the head before it, a time that never goes
-//! back, and the digest of its batch, and signs that. Two heads of one leader for one term and sequence convict it.
+//! back, and the digest of its batch, and signs that. Two heads of one leader for one term and sequence prove
+//! equivocation.
 //!
 //! # Guarantees
 //!
@@ -25,7 +26,7 @@ pub const MAX_COMMANDS: usize = 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that a leader makes.
-    #[error("the entry has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the entry has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -106,7 +107,7 @@ impl Payload for Head {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
     /// What a party asks for.
-    Party(Demand),
+    Party(PartyCommand),
     /// A later round for an exchange whose votes were split.
     Round(Opening),
     /// The cluster goes to a higher level: an [`ApprovedUpgrade`](crate::upgrade::ApprovedUpgrade).
@@ -117,7 +118,7 @@ pub enum Command {
 
 /// What a party asks of the cluster: [`crate::evidence::check`] checks it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Demand {
+pub struct PartyCommand {
     /// The verdict asked for.
     pub verdict: Verdict,
     /// The sender's NRO.
@@ -159,8 +160,8 @@ impl Opening {
     }
 }
 
-impl From<Demand> for Command {
-    fn from(demand: Demand) -> Self {
+impl From<PartyCommand> for Command {
+    fn from(demand: PartyCommand) -> Self {
         Self::Party(demand)
     }
 }
@@ -228,7 +229,9 @@ impl Command {
                     return Err(cbor::Error::Value { what, expected, found: hex::encode(found) });
                 }
             },
-            Some(verdict) => Self::Party(Demand { verdict, nro, evidence: owned(reader.bytes_or_null()?) }),
+            Some(verdict) => {
+                Self::Party(PartyCommand { verdict, nro, evidence: owned(reader.bytes_or_null()?) })
+            }
             None => {
                 let count = reader.array_from_one("the statements", Quorum::MAX_SERVERS as u64)?;
                 let statements =
@@ -253,7 +256,7 @@ impl Command {
         writer.finish()
     }
 
-    /// Parses the one encoding of a command.
+    /// Parses the canonical encoding of a command.
     pub fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {
         let mut reader = Reader::new(bytes);
         let command = Self::read(&mut reader)?;
@@ -298,8 +301,8 @@ pub fn head(bytes: &[u8]) -> Option<Signed<Head>> {
     Signed::parse(reader.bytes().ok()?).ok()
 }
 
-/// Whether there is an opening of a round among an entry's commands, up to where they are well-formed. Nothing is copied
-/// or checked for that.
+/// Whether there is an opening of a round among an entry's commands, up to where they are well-formed. Nothing is
+/// copied or checked for that.
 pub fn opens_rounds(bytes: &[u8]) -> bool {
     fn look(bytes: &[u8]) -> Result<bool, cbor::Error> {
         let mut reader = Reader::new(bytes);
@@ -325,7 +328,7 @@ pub fn opens_rounds(bytes: &[u8]) -> bool {
 }
 
 impl Entry {
-    /// Parses the one encoding of an entry.
+    /// Parses the canonical encoding of an entry.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.len() > MAX_BYTES {
             return Err(Error::TooLarge { found: bytes.len() });

@@ -1,10 +1,11 @@
-//! A member's secret that `k` of the operators open together, and fewer can't.
+//! Escrow of a member's secret, which `k` of the operators can decrypt together, and fewer can't.
 //!
 //! # Specification
 //!
-//! A fresh key is [dealt](threshold::deal) to the view's operators, as many of whom make it as have to agree on a change. Each one's [`KeyPart`] is sealed to
-//! that operator's identity key, taken as an X25519 key (RFC 7748 §4.1). The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in
-//! CMP2, with the `info` `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
+//! A fresh key is [dealt](threshold::deal) to the view's operators, with the same threshold as is needed to agree on a
+//! change. Each one's [`KeyPart`] is sealed to that operator's identity key, taken as an X25519 key (RFC 7748 §4.1).
+//! The secret is sealed to the X25519 key `SHA-256(tag ‖ dealt key)`. Both is HPKE as in CMP2, with the `info`
+//! `tag ‖ the view's digest ‖ the member's index, 2 bytes ‖ the commitment`.
 //!
 //! # Guarantees
 //!
@@ -52,13 +53,13 @@ pub enum Error {
     #[error("key {0} is no operator's in this epoch")]
     NoOperator(KeyId),
     /// What is sealed does not open.
-    #[error("the escrow does not open: it is damaged, or of another view")]
+    #[error("the escrowed share does not open: it is damaged, or from another view")]
     Damaged,
     /// A part is not one of this escrow.
-    #[error("key part {0} is of another copy, or damaged")]
+    #[error("key part {0} is of another escrow copy, or damaged")]
     WrongPart(usize),
     /// There are too few parts.
-    #[error("it takes the key parts of {needed} operators, and there are those of {found}")]
+    #[error("this requires the key parts of {needed} operators, and there are those of {found}")]
     TooFew {
         /// How many operators must agree.
         needed: usize,
@@ -169,7 +170,7 @@ impl Escrow {
         writer.uint(4).bytes(&self.secret).finish()
     }
 
-    /// Parses the one encoding.
+    /// Parses the canonical encoding.
     ///
     /// # Errors
     ///
@@ -203,7 +204,7 @@ impl KeyPart {
         Zeroizing::new(writer.uint(2).bytes(&*self.share.to_bytes()).finish())
     }
 
-    /// Parses the one encoding.
+    /// Parses the canonical encoding.
     ///
     /// # Errors
     ///

@@ -60,7 +60,7 @@ impl Address {
         if is_address(text) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(AddressError { found: crate::shown::text(text) })
+            Err(AddressError { found: crate::excerpt::text(text) })
         }
     }
 
@@ -151,7 +151,7 @@ impl Terms {
         Self::parse(&bytes)
     }
 
-    /// Parses the one encoding of terms.
+    /// Parses the canonical encoding of terms.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         let fields = read(&mut reader)?;

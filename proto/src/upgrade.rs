@@ -1,13 +1,15 @@
-//! Upgrades: the operators' word that the cluster goes to a higher [`Level`].
+//! Upgrades: the operators' signed approval to raise the cluster's feature [`Level`].
 //!
 //! # Specification
 //!
-//! As many operators as the view asks for sign the level that is to come; where there are none, a quorum of the members does. Their approvals
-//! go into the log as one command, and from the next entry on all servers judge by the rules of that level.
+//! As many operators as the view asks for sign the level that is to come; where there are none, a quorum of the members
+//! does. Their approvals go into the log as one command, and from the next entry on all servers apply the rules of that
+//! level.
 //!
 //! # Guarantees
 //!
-//! [`ApprovedUpgrade::agreed`] gives only what so many distinct signers of this very view have signed (vectors `upgrade.json`).
+//! [`ApprovedUpgrade::agreed`] gives only what enough distinct signers of this very view have signed (vectors
+//! `upgrade.json`).
 
 use std::collections::BTreeMap;
 
@@ -31,7 +33,7 @@ pub enum Error {
     /// It is not the deterministic CBOR that the format gives.
     #[error("upgrade: {0}")]
     Cbor(#[from] cbor::Error),
-    /// An approval is not well-formed, or its signature does not hold.
+    /// An approval is not well-formed, or its signature does not verify.
     #[error("approval of an upgrade: {0}")]
     Cose(#[from] cose::Error),
     /// Something else was approved.
@@ -43,7 +45,7 @@ pub enum Error {
         found: Upgrade,
     },
     /// The approvals are not in order, or one is there twice.
-    #[error("the approval of {found} does not come after that of {last}")]
+    #[error("the approval of {found} does not come after that of {last}: approvals must be sorted by key")]
     Order {
         /// The one before.
         last: KeyId,
@@ -59,7 +61,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few agreed.
-    #[error("{found} approve the upgrade, and it takes {expected}")]
+    #[error("{found} approve the upgrade, and it takes {expected} approvals")]
     TooFew {
         /// As many as the view asks for.
         expected: usize,
@@ -68,7 +70,7 @@ pub enum Error {
     },
     /// This program does not know the level.
     #[error(
-        "the upgrade is to level {found}, and this program knows none above {}: a newer version does",
+        "the upgrade is to level {found}, and this program knows none above {}: install a newer version",
         Level::NEWEST
     )]
     Unknown {
@@ -170,7 +172,7 @@ impl ApprovedUpgrade {
         writer.finish()
     }
 
-    /// Parses the one encoding. No signature is checked yet.
+    /// Parses the canonical encoding. No signature is checked yet.
     ///
     /// # Errors
     ///

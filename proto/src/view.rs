@@ -1,4 +1,4 @@
-//! Views: who the members are, which keys they have, and by which rules they decide.
+//! Views: a cluster's configuration in one epoch, with its members, their keys and its rules.
 //!
 //! # Specification
 //!
@@ -9,8 +9,8 @@
 //!
 //! # Guarantees
 //!
-//! A [`View`] that exists is consistent: members are distinct and sorted by name, operators are distinct, `n ≥ 3f + 1`, the commitment has just
-//! `q` points, at most as many operators must agree as there are ([`View::parse_genesis`],
+//! A [`View`] that exists is consistent: members are distinct and sorted by name, operators are distinct, `n ≥ 3f + 1`,
+//! the commitment has just `q` points, at most as many operators must agree as there are ([`View::parse_genesis`],
 //! [`View::parse_view`]; vectors `genesis.json`, `trust.json`).
 
 use core::ops::RangeInclusive;
@@ -22,10 +22,10 @@ use crate::cbor::{self, Map, Reader, Writer};
 use crate::chain::{self, Anchor};
 use crate::ids::{ClusterId, Digest, KeyId, Span};
 use crate::level::Level;
-use crate::memo::Memo;
 use crate::proposal::Draft;
 use crate::quorum::{self, Quorum};
 use crate::threshold::{self, Commitment, PublicKey, SharePublicKey};
+use crate::verify_cache::VerifyCache;
 
 const GENESIS: &str = "fairpost/genesis/v1";
 const VIEW: &str = "fairpost/view/v1";
@@ -40,7 +40,7 @@ pub const MAX_BYTES: usize = 512 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that a cluster makes.
-    #[error("the view has {found} bytes, at most {MAX_BYTES} are read")]
+    #[error("the view has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -76,8 +76,8 @@ pub enum Error {
         /// What is wrong.
         problem: &'static str,
     },
-    /// An authority that counts from a later level on only.
-    #[error("clusters take the authority {subject} from level {needed} on, and this one is of level {found}")]
+    /// A CA that counts from a later level on only.
+    #[error("the CA {subject} requires feature level {needed}, and this cluster is at level {found}")]
     Authority {
         /// Its name.
         subject: String,
@@ -87,7 +87,10 @@ pub enum Error {
         found: u16,
     },
     /// More operators must agree than there are.
-    #[error("{k} of {operators} operators can't agree")]
+    #[error(
+        "{k} of {operators} operators can't agree: the approval threshold must be between 1 and the number of \
+             operators"
+    )]
     Operators {
         /// How many must agree.
         k: u64,
@@ -171,7 +174,7 @@ impl Default for Parameters {
 
 /// What a view and the genesis have in common.
 #[derive(Clone, Debug)]
-pub struct Constitution {
+pub struct ClusterConfig {
     /// The members; [`View`] keeps them sorted by name.
     pub members: Vec<Member>,
     /// How many of them may be compromised.
@@ -190,7 +193,7 @@ pub struct Constitution {
     pub parameters: Parameters,
 }
 
-impl Constitution {
+impl ClusterConfig {
     /// All of it but the commitment.
     pub fn draft(&self) -> Draft {
         Draft {
@@ -207,7 +210,7 @@ impl Constitution {
 
 /// Where a later view comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Previous {
+pub struct PreviousView {
     /// SHA-256 of the view before (or of the genesis).
     pub view: Digest,
     /// Final size of that view's evidence log.
@@ -222,19 +225,19 @@ pub struct View {
     bytes: Vec<u8>,
     cluster: ClusterId,
     epoch: u32,
-    previous: Option<Previous>,
+    previous: Option<PreviousView>,
     quorum: Quorum,
     key_ids: Vec<KeyId>,
     public_key: PublicKey,
     /// Computed when they are asked for: that takes longer than all else here, and only who checks shares needs them.
     share_keys: Arc<OnceLock<Vec<SharePublicKey>>>,
-    memo: Arc<Memo>,
-    body: Constitution,
+    memo: Arc<VerifyCache>,
+    body: ClusterConfig,
 }
 
 impl View {
     /// The genesis of a new cluster called `name`.
-    pub fn genesis(name: &str, mut body: Constitution) -> Result<Self, Error> {
+    pub fn genesis(name: &str, mut body: ClusterConfig) -> Result<Self, Error> {
         body.members.sort_by(|a, b| a.name.cmp(&b.name));
         let mut writer = Writer::new();
         writer.map(10).uint(0).text(GENESIS).uint(1).text(name);
@@ -242,7 +245,7 @@ impl View {
         Self::parse_genesis(&writer.finish())
     }
 
-    /// Parses the one encoding of a genesis. The cluster's id is its digest.
+    /// Parses the canonical encoding of a genesis. The cluster's id is its digest.
     pub fn parse_genesis(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = start(bytes)?;
         let mut map = reader.map()?;
@@ -266,7 +269,7 @@ impl View {
     }
 
     /// The view that follows, with this body.
-    pub fn successor(&self, mut body: Constitution, log_size: u64, log_root: Digest) -> Result<Self, Error> {
+    pub fn successor(&self, mut body: ClusterConfig, log_size: u64, log_root: Digest) -> Result<Self, Error> {
         body.members.sort_by(|a, b| a.name.cmp(&b.name));
         let mut writer = Writer::new();
         writer.map(11).uint(0).text(VIEW).uint(1).uint(u64::from(self.epoch) + 1);
@@ -275,7 +278,7 @@ impl View {
         Self::parse_view(&writer.finish(), self.cluster)
     }
 
-    /// Parses the one encoding of a later view of `cluster`.
+    /// Parses the canonical encoding of a later view of `cluster`.
     pub fn parse_view(bytes: &[u8], cluster: ClusterId) -> Result<Self, Error> {
         let mut reader = start(bytes)?;
         let mut map = reader.map()?;
@@ -293,15 +296,15 @@ impl View {
         let log_root = Digest::new(reader.bytes32("the final root")?);
         map.finish(&reader)?;
         reader.finish()?;
-        Self::check(bytes, cluster, epoch, Some(Previous { view, log_size, log_root }), body)
+        Self::check(bytes, cluster, epoch, Some(PreviousView { view, log_size, log_root }), body)
     }
 
     fn check(
         bytes: &[u8],
         cluster: ClusterId,
         epoch: u32,
-        previous: Option<Previous>,
-        body: Constitution,
+        previous: Option<PreviousView>,
+        body: ClusterConfig,
     ) -> Result<Self, Error> {
         let (quorum, key_ids) = check_draft(
             &body.members,
@@ -341,7 +344,7 @@ impl View {
     }
 
     /// Where it comes from; none for the genesis.
-    pub const fn previous(&self) -> Option<Previous> {
+    pub const fn previous(&self) -> Option<PreviousView> {
         self.previous
     }
 
@@ -356,7 +359,7 @@ impl View {
     }
 
     /// What was found to hold under this view's anchors; clones share it.
-    pub(crate) fn memo(&self) -> &Memo {
+    pub(crate) fn memo(&self) -> &VerifyCache {
         &self.memo
     }
 
@@ -400,13 +403,14 @@ impl View {
         &self.body.parameters
     }
 
-    /// By which rules its cluster judges, until it is raised to a higher level. A server does not run a view whose level it does not know.
+    /// By which rules its cluster judges, until it is raised to a higher level. A server does not run a view whose
+    /// level it does not know.
     pub fn level(&self) -> Level {
         Level::new(self.body.parameters.feature_level).unwrap_or(Level::FIRST)
     }
 
     /// All that it has in common with other views.
-    pub const fn constitution(&self) -> &Constitution {
+    pub const fn constitution(&self) -> &ClusterConfig {
         &self.body
     }
 
@@ -419,7 +423,8 @@ impl View {
     }
 }
 
-/// What must hold of a constitution, whatever its commitment is. Gives the quorum, and the digests of the members' keys.
+/// What must hold of a constitution, whatever its commitment is. Gives the quorum, and the digests of the members'
+/// keys.
 pub(crate) fn check_draft(
     members: &[Member],
     faults: usize,
@@ -435,7 +440,7 @@ pub(crate) fn check_draft(
         {
             return Err(Error::Member {
                 name: member.name.clone(),
-                problem: "its name does not come after the one before it",
+                problem: "its name does not come after the previous one: members must be sorted by name",
             });
         }
     }
@@ -497,7 +502,7 @@ pub(crate) fn short_text(
     }
 }
 
-fn write_constitution(writer: &mut Writer, body: &Constitution) {
+fn write_constitution(writer: &mut Writer, body: &ClusterConfig) {
     write_draft(writer, &body.draft(), Some(&body.commitment));
 }
 
@@ -534,7 +539,7 @@ pub(crate) fn write_draft(writer: &mut Writer, body: &Draft, commitment: Option<
     writer.uint(5).uint(parameters.retention.millis() / 1000);
 }
 
-fn read_constitution(map: &mut Map, reader: &mut Reader<'_>) -> Result<Constitution, Error> {
+fn read_constitution(map: &mut Map, reader: &mut Reader<'_>) -> Result<ClusterConfig, Error> {
     let (members, faults) = read_members(map, reader)?;
     map.key(reader, 4)?;
     let points = reader.array("the commitment", Quorum::MAX_SERVERS as u64)?;

@@ -1,13 +1,13 @@
 //! Backup and restore of database and files, while gateways run.
 //!
 //! A backup is a directory: `gateway.db` (SQLite, whatever the source is), `files/`, and the clusters' newest trust
-//! files. It needs no key and holds none.
+//! files. It needs no key and contains none.
 //!
 //! # Guarantees
 //!
-//! - The rows are those of one moment. Files are written before the rows that name them, so all of those are there.
-//! - `gateway.db` gets its name last: a backup that was interrupted has none, and is not restored.
-//! - A restore adds to no existing data, and writes all rows in one transaction, after the files.
+//! - The rows are a consistent snapshot. Files are written before the rows that refer to them, so none is missing.
+//! - `gateway.db` is renamed into place last: a backup that was interrupted has none, and is not restored.
+//! - A restore requires an empty database, and writes all rows in one transaction, after the files.
 
 #[cfg(test)]
 mod tests;
@@ -29,9 +29,8 @@ const DATABASE: &str = "gateway.db";
 /// So many files are copied at a time.
 const CONCURRENCY: usize = 16;
 
-/// What was copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Copied {
+pub struct BackupSummary {
     /// Mails of customers.
     pub mails: u64,
     /// Sealed mails, proofs and certificates.
@@ -47,7 +46,7 @@ pub struct Copied {
 /// # Errors
 ///
 /// When the gateway's data can't be read, or the directory can't be written.
-pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
+pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     let database = Database::inspect(&config.database()).await?;
     let database = database.context("there is no database yet: is `data` or `database` right?")?;
     create_private(directory)?;
@@ -77,9 +76,13 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
 /// # Errors
 ///
 /// When the backup is incomplete, damaged or of a newer version, or the database is not empty.
-pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<Copied> {
+pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
     let file = directory.join(DATABASE);
-    ensure!(file.is_file(), "{} is missing: this is no backup, or one that was interrupted", file.display());
+    ensure!(
+        file.is_file(),
+        "{} is missing: this is not a backup, or the backup was interrupted",
+        file.display()
+    );
     create_private(&config.data)?;
     // The backup itself stays as it is, and may be read-only.
     let scratch = tempfile::tempdir_in(&config.data)?;
@@ -105,10 +108,13 @@ async fn copy_files(
     from: &Files,
     to: &Files,
     live: Option<&Database>,
-) -> anyhow::Result<Copied> {
+) -> anyhow::Result<BackupSummary> {
     let mails = snapshot.stages().await?.iter().map(|(_, number)| number).sum();
-    let mut copied =
-        Copied { mails, unencrypted_mails: snapshot.unencrypted_mails().await?, ..Copied::default() };
+    let mut copied = BackupSummary {
+        mails,
+        unencrypted_mails: snapshot.unencrypted_mails().await?,
+        ..BackupSummary::default()
+    };
     let copy = async |file: FileReference| {
         let Some(content) = from.read(&file.name).await? else { return anyhow::Ok(Some(file)) };
         to.put(&file.name, content).await.map(|()| None)

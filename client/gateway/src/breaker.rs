@@ -1,4 +1,4 @@
-//! A circuit breaker. Without it, calls that wait for a dead service would take all places in the task queue.
+//! A circuit breaker. Without it, calls that wait for a dead service would occupy all workers of the task queue.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,19 +12,19 @@ const PROBE_WAIT: Duration = Duration::from_secs(1);
 
 /// After a failure, one call at a time probes the service, and the others fail quickly.
 #[derive(Default)]
-pub(crate) struct Breaker {
+pub(crate) struct CircuitBreaker {
     is_open: AtomicBool,
     probe: Mutex<()>,
 }
 
-impl Breaker {
+impl CircuitBreaker {
     pub(crate) async fn call<T>(&self, call: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         let mut probe = None;
         if self.is_open.load(Ordering::Relaxed) {
             probe = timeout(PROBE_WAIT, self.probe.lock()).await.ok();
             match (self.is_open.load(Ordering::Relaxed), &probe) {
                 (false, _) => probe = None,
-                (true, None) => bail!("the last try failed, and another one is under way"),
+                (true, None) => bail!("the last attempt failed, and a retry is in progress"),
                 (true, Some(_)) => {}
             }
         }
@@ -43,7 +43,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_call_probes_a_failed_service() {
-        let breaker = Breaker::default();
+        let breaker = CircuitBreaker::default();
         breaker.call::<()>(async { bail!("down") }).await.unwrap_err();
         let mut hanging = Box::pin(breaker.call::<()>(std::future::pending()));
         assert!((&mut hanging).now_or_never().is_none());

@@ -1,6 +1,6 @@
 //! Writes a customer's evidence into a directory: one directory for each mail, the trust files, and `index.csv`.
 //!
-//! The index gets its name last, so an export that was interrupted has none.
+//! The index is renamed into place last, so an export that was interrupted has none.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write as _};
@@ -34,10 +34,8 @@ const COLUMNS: [&str; 13] = [
     "files",
 ];
 
-/// What was exported.
 #[derive(Debug, Default, Serialize)]
-pub struct Exported {
-    /// Mails.
+pub struct ExportSummary {
     pub mails: u64,
     /// Their certificates, proofs and openings.
     pub files: u64,
@@ -57,7 +55,7 @@ pub async fn export(
     filter: &MailFilter,
     has_content: bool,
     directory: &Path,
-) -> anyhow::Result<Exported> {
+) -> anyhow::Result<ExportSummary> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -74,7 +72,7 @@ pub async fn export(
     file.write_all("\u{feff}".as_bytes())?;
     let mut index = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(file);
     index.write_record(COLUMNS)?;
-    let (mut exported, mut after) = (Exported::default(), None);
+    let (mut exported, mut after) = (ExportSummary::default(), None);
     loop {
         let mails = gateway.store.mails_of(owner, filter, after, PAGE).await?;
         let Some(last) = mails.last() else { break };
@@ -108,7 +106,7 @@ async fn files(
     has_content: bool,
 ) -> Vec<(&'static str, anyhow::Result<Option<Content>>)> {
     let store = &gateway.store;
-    let required = |file: anyhow::Result<Option<Content>>| file?.context("it is not there").map(Some);
+    let required = |file: anyhow::Result<Option<Content>>| file?.context("the file is missing").map(Some);
     let mut files = vec![(
         "posting.cbor",
         store.posting(&mail.exchange).await.map(|proof| proof.map(Content::from)).map_err(Into::into),

@@ -1,15 +1,15 @@
-//! The files that belong to mails: sealed parts, proofs, certificates. In a folder, or in an S3 bucket.
+//! The files that belong to mails: sealed parts, proofs, certificates. In a directory, or in an S3 bucket.
 //!
 //! # Guarantees
 //!
-//! - A file is there whole or not at all, and synced before [`Files::put`] returns (test `a_file_is_whole_or_not_there`).
-//! - No name leads out of the folder or the bucket's part (test `names_stay_inside`).
-//! - Memory does not grow with a file: it goes from disk to disk, or over the network piece by piece.
+//! - A file is written atomically, and synced before [`Files::put`] returns (test `a_file_is_whole_or_not_there`).
+//! - No name escapes the directory or the bucket's prefix (test `names_stay_inside`).
+//! - Memory does not grow with a file: it is streamed.
 
 mod bucket;
 mod content;
+mod directory;
 mod encrypted;
-mod folder;
 #[cfg(test)]
 mod tests;
 
@@ -21,8 +21,8 @@ use tokio::task::spawn_blocking;
 
 use bucket::{Bucket, Keys};
 pub use content::Content;
+use directory::LocalDirectory;
 pub use encrypted::EncryptedFiles;
-use folder::Folder;
 
 /// The longest part of a name between slashes, in bytes: file systems take 255.
 const MAX_PART: usize = 200;
@@ -33,15 +33,16 @@ pub struct Files(Arc<Place>);
 
 #[derive(Debug)]
 enum Place {
-    Folder(Folder),
+    Folder(LocalDirectory),
     Bucket(Box<Bucket>),
 }
 
 impl Files {
-    /// Opens a folder, which is made if it is missing, or `s3://BUCKET?endpoint=URL&region=REGION`.
+    /// Opens a directory, which is made if it is missing, or `s3://BUCKET?endpoint=URL&region=REGION`.
     ///
-    /// `s3://BUCKET/PREFIX?…` keeps to names that begin with `PREFIX/`. Without an endpoint the bucket is Amazon's. The keys are in
-    /// `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or in a credentials file as Amazon's own tools have it.
+    /// `s3://BUCKET/PREFIX?…` keeps to names that begin with `PREFIX/`. Without an endpoint the bucket is Amazon's. The
+    /// keys are in `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or in a credentials file as Amazon's own tools have
+    /// it.
     ///
     /// # Errors
     ///
@@ -52,13 +53,13 @@ impl Files {
             return Ok(Self(Arc::new(Place::Bucket(Box::new(bucket)))));
         }
         let path = place.into();
-        let folder = spawn_blocking(move || Folder::open(path)).await??;
+        let folder = spawn_blocking(move || LocalDirectory::open(path)).await??;
         Ok(Self(Arc::new(Place::Folder(folder))))
     }
 
     /// A directory that is only read, and so need not be writable.
     pub(crate) fn read_only(directory: &std::path::Path) -> Self {
-        Self(Arc::new(Place::Folder(Folder(directory.to_owned()))))
+        Self(Arc::new(Place::Folder(LocalDirectory(directory.to_owned()))))
     }
 
     /// Stores a file under this name, synced, whole or not at all. One that is there is replaced.
@@ -140,6 +141,6 @@ fn check(name: &str) -> anyhow::Result<()> {
     let is_part = |part: &str| {
         (1..=MAX_PART).contains(&part.len()) && !part.starts_with('.') && part.bytes().all(is_plain)
     };
-    ensure!(name.split('/').all(is_part), "{name:?} is no name for a file");
+    ensure!(name.split('/').all(is_part), "{name:?} is not a valid file name");
     Ok(())
 }

@@ -12,26 +12,25 @@
 //!
 //! | module | its job |
 //! |---|---|
-//! | [`check`], [`demo`], [`init`] | finds what is wrong; shows all parts on one machine; writes a first configuration |
-//! | [`run`], [`backup`], [`export`] | starts and stops the parts; copies the data; writes a customer's evidence |
+//! | [`check`], [`demo`], [`init`] | checks the set-up; runs a demo on one machine; writes a first configuration |
+//! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports a customer's evidence |
 //! | [`lmtp`], [`api`], [`pickup`], [`well_known`], [`monitor`] | front ends: Postfix, programs, recipients, other providers, Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`authority`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
+//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`provider_ca`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
-//! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | what depends on nothing of the above |
+//! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
 //!
 //! # Guarantees
 //!
-//! - What was answered with 250 is stored, synced, and reaches an end: a mail's stage and its next tasks change in one
-//!   transaction ([`store::Store::complete`]).
+//! - A mail that got a 250 reply is stored, synced, and reaches a final stage: a mail's stage and its next tasks change
+//!   in one transaction ([`store::Store::complete`]).
 //! - All that is stored of a mail is encrypted for the gateway's keys. Its original is kept only until the sender's
-//!   first notification, unless her domain has opted in.
+//!   first notification, unless the sender's domain has opted in.
 
 pub mod api;
-pub mod authority;
 pub mod backup;
 pub mod brand;
 mod breaker;
@@ -49,8 +48,8 @@ pub mod files;
 pub mod gateway;
 pub mod i18n;
 pub mod init;
-mod internet;
 pub mod lmtp;
+mod localhost;
 mod message;
 pub mod metrics;
 mod mime;
@@ -58,16 +57,16 @@ pub mod model;
 pub mod monitor;
 pub mod oidc;
 pub mod pickup;
+pub mod provider_ca;
 pub mod queue;
-mod recent;
 pub mod run;
 pub mod seal;
 pub mod sms;
 pub mod smtp;
+mod ssrf;
 pub mod store;
 #[cfg(test)]
 mod testing;
-mod this_machine;
 pub mod vault;
 pub mod webhooks;
 pub mod well_known;

@@ -1,11 +1,12 @@
-//! Starts the parts that the configuration names, and ends them in order.
+//! Starts the configured components, and shuts them down in order.
 //!
 //! # Guarantees
 //!
-//! - All ports are bound before anybody is told that the gateway is ready; one that is taken is named as it stands in the configuration.
-//! - Whoever ends the gateway ends all of its parts: each finishes what it has begun, for `GRACE` at most. What is not done then is still a
-//!   task in the database.
-//! - A part that ends by itself ends the gateway, with its name.
+//! - All ports are bound before the gateway reports that it is ready. A port that is in use is reported by its
+//!   configuration key.
+//! - Shutdown stops all components: each finishes its current work, for `GRACE` at most. Unfinished work remains a task
+//!   in the database.
+//! - A component that stops unexpectedly stops the gateway, with an error that names it.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -26,7 +27,7 @@ const GRACE: Duration = Duration::from_secs(20);
 
 /// A part that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum Component {
     /// Takes customers' mails from Postfix, and bounces.
     Submission,
     /// Takes incoming mails from Postfix.
@@ -41,7 +42,7 @@ pub enum Part {
     Metrics,
 }
 
-impl Part {
+impl Component {
     /// All of them.
     pub const ALL: [Self; 6] =
         [Self::Submission, Self::Inbound, Self::Pickup, Self::Directory, Self::Api, Self::Metrics];
@@ -71,10 +72,10 @@ impl Part {
     }
 
     async fn listen(self, address: SocketAddr) -> anyhow::Result<TcpListener> {
-        let advice = "`ss -ltnp` shows who has the port; or set another one";
+        let advice = "`ss -ltnp` shows which process uses the port; or configure another one";
         TcpListener::bind(address)
             .await
-            .with_context(|| format!("{} = {address} can't be served; {advice}", self.key()))
+            .with_context(|| format!("cannot listen on {} = {address}; {advice}", self.key()))
     }
 
     async fn serve(self, gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
@@ -96,7 +97,7 @@ impl Part {
 /// What can't be opened, which port can't be had, or which part ended by itself.
 pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let mut listening = Vec::new();
-    for part in Part::ALL {
+    for part in Component::ALL {
         if let Some(address) = part.address(&config) {
             listening.push((part, part.listen(address).await?));
         }
@@ -133,7 +134,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     if timeout(GRACE, finishing).await.is_err() {
         warn!(
             seconds = GRACE.as_secs(),
-            "some work was not finished in time: it is done after the next start"
+            "some work did not finish before shutdown: it resumes after the next start"
         );
     }
     // Whoever copies gateway.db of a stopped gateway gets all of it.
@@ -142,7 +143,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     }
     match ended.transpose()? {
         None => Ok(()),
-        Some((name, Ok(()))) => Err(anyhow!("{name} ended by itself")),
+        Some((name, Ok(()))) => Err(anyhow!("{name} stopped unexpectedly")),
         Some((name, Err(error))) => Err(error.context(name)),
     }
 }
@@ -154,7 +155,7 @@ fn watchdog() -> impl FnMut() {
         if period.is_some_and(|period| fed.is_none_or(|fed| fed.elapsed() >= period / 10)) {
             fed = Some(Instant::now());
             if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]) {
-                warn!(%error, "the service manager's watchdog can't be fed");
+                warn!(%error, "cannot ping the service manager's watchdog");
             }
         }
     }

@@ -1,7 +1,7 @@
-//! Takes the embedded evidence out of a certificate again.
+//! Extracts the embedded evidence from a delivery certificate.
 //!
-//! The PDF is read by `lopdf`. What is embedded in it is known by its first bytes, since viewers rename, compress and move files when they
-//! save.
+//! The PDF is read by `lopdf`. What is embedded in it is recognized by its first bytes, since viewers rename, compress
+//! and move files when they save.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -11,7 +11,7 @@ use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
 use super::SELF_DESCRIBED;
 use super::load::{Budget, MAX_BYTES, MAX_OBJECTS, is_too_large};
-use crate::mail::walk::{self, Leaf, Taken, Visitor};
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
 use crate::mail::{self, MAGIC};
 use crate::opening;
 use crate::saved::Kind;
@@ -28,14 +28,15 @@ pub enum ReadError {
     Mail(mail::Error),
     /// It is larger than any that is read.
     #[error(
-        "the PDF is larger than any certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once it is unpacked. If one is \
-         in there, take its files out with `pdfdetach -saveall`, and give the proof and --mail"
+        "the PDF is larger than any certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once it \
+         is unpacked. If it contains one, extract its files with `pdfdetach -saveall`, and give the proof and \
+         --mail"
     )]
     TooLarge,
     /// Parsing it takes far longer than any certificate.
     #[error(
-        "the PDF takes far longer to read than any certificate. If one is in there, take its files out with `pdfdetach \
-         -saveall`, and give the proof and --mail"
+        "the PDF takes far longer to read than any certificate. If it contains one, extract its files with \
+         `pdfdetach -saveall`, and give the proof and --mail"
     )]
     TooSlow,
     /// It opens with a password.
@@ -45,17 +46,17 @@ pub enum ReadError {
     Password,
     /// It can't be read, or not to its end.
     #[error(
-        "the PDF is damaged, or its end is missing: get the certificate once more, and give the file as it came"
+        "the PDF is damaged, or its end is missing: get the certificate again, and give the file unmodified"
     )]
     Damaged,
     /// There is no proof in it.
     #[error(
-        "this PDF has no certificate inside. One that was printed, scanned or exported to a new PDF has lost it, and what stands on the \
-         page proves nothing: give the file as it came"
+        "this PDF has no embedded proof. Printing, scanning or exporting a certificate to a new PDF loses the \
+         proof, and the page alone proves nothing: give the file unmodified"
     )]
     NoCertificate,
     /// There are several in it.
-    #[error("there are {found} certificates in it: save the one that is meant, and give that")]
+    #[error("the file contains {found} certificates: save the one that you mean, and give that")]
     Several {
         /// How many.
         found: usize,
@@ -131,12 +132,12 @@ struct Search {
 }
 
 impl Visitor for Search {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<Taken, mail::Error> {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
         if !is_pdf(&leaf.head) {
-            return Ok(Taken::Nothing);
+            return Ok(VisitResult::Nothing);
         }
         if matches!(self.problem, Some(ReadError::TooSlow)) {
-            return Ok(Taken::All);
+            return Ok(VisitResult::All);
         }
         match take_out(content, &mut self.budget) {
             Ok((contents, pdf)) => drop(self.found.insert(contents, pdf)),
@@ -145,7 +146,7 @@ impl Visitor for Search {
             // A mail may have other documents beside the certificate.
             Err(problem) => drop(self.problem.get_or_insert(problem)),
         }
-        Ok(Taken::All)
+        Ok(VisitResult::All)
     }
 }
 
@@ -214,8 +215,8 @@ fn embedded_files(document: &Document) -> Vec<Option<&Stream>> {
     ids.into_iter().map(stream).collect()
 }
 
-/// Adds the files that are named in `object`: a file specification has them under `EF` (ISO 32000-1 §7.11.3). Objects that it refers to
-/// are looked at by themselves.
+/// Adds the files that are named in `object`: a file specification has them under `EF` (ISO 32000-1 §7.11.3). Objects
+/// that it refers to are looked at by themselves.
 fn find_files(document: &Document, object: &Object, ids: &mut BTreeSet<ObjectId>) {
     let within = |dictionary: &Dictionary, ids: &mut BTreeSet<ObjectId>| {
         if let Ok(files) = dictionary.get_deref(b"EF", document).and_then(Object::as_dict) {

@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! All members of the newest view are asked at once to confirm that they were shown the sender's statement. Those that
-//! fail are asked again, until a quorum has confirmed it or time is over. That takes no leader, and nodes that don't
-//! reach each other can do it.
+//! fail are retried until a quorum has confirmed it or the deadline passes. This needs no leader, and works even if the
+//! servers can't reach each other.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,22 +16,23 @@ use fairpost_proto::request::Method;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::ask::{self, FIRST_PAUSE, LONGEST_PAUSE};
+use super::call::{self, FIRST_PAUSE, LONGEST_PAUSE};
 use super::error::{Error, Fault, Party};
-use super::tally::{Believed, Said};
+use super::tally::{AgreedResponse, UnprovenResponse};
 use super::{Client, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
 impl Client {
-    /// The sender has it proved that the mail was posted now, whatever becomes of it. For many notices that day counts, and a verdict such as
-    /// Expired does not show that there ever was a mail.
+    /// The sender has it proved that the mail was posted now, whatever becomes of it. For many notices that day counts,
+    /// and a verdict such as Expired does not show that there ever was a mail.
     ///
     /// **When dropped:** nothing was changed. Call again.
     ///
     /// # Errors
     ///
-    /// [`Error::Stranger`] for anybody but the sender; else those of [`Client::status`]. Servers of version 0.1.0 can't confirm it.
+    /// [`Error::Stranger`] for anybody but the sender; else those of [`Client::status`]. Servers of version 0.1.0 can't
+    /// confirm it.
     pub async fn post(&self, identity: &Identity, mail: &SealedMail) -> Result<PostingProof, Error> {
         check_party(identity, mail, Party::Sender)?;
         let end = Instant::now() + self.options.deadline;
@@ -78,15 +79,15 @@ impl Client {
                         }
                         Err(lie) => {
                             self.lied(place, &lie.to_string());
-                            let lie = format!("its confirmation does not hold: {lie}");
-                            (Said::Failed(Fault::Lied, lie), LONGEST_PAUSE)
+                            let lie = format!("its confirmation does not verify: {lie}");
+                            (UnprovenResponse::Failed(Fault::Lied, lie), LONGEST_PAUSE)
                         }
                     }
                 }
-                Ok(Err(status)) => (ask::interpret(&status), ask::retry_delay(&status).max(FIRST_PAUSE)),
-                Err(limit) => (ask::silent(limit), FIRST_PAUSE),
+                Ok(Err(status)) => (call::interpret(&status), call::retry_delay(&status).max(FIRST_PAUSE)),
+                Err(limit) => (call::silent(limit), FIRST_PAUSE),
             };
-            if let Some(Believed::Rejected(code, reason)) = tally.hear(place, said) {
+            if let Some(AgreedResponse::Rejected(code, reason)) = tally.hear(place, said) {
                 return Err(Error::rejected(code, reason, identity, mail.terms()));
             }
             asking.push(ask(place, pause));

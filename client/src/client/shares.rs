@@ -1,19 +1,19 @@
-//! From the shares that nodes give to a token that verifies. Pure.
+//! Combines the servers' signature shares into a verified token. No I/O.
 //!
 //! # Specification
 //!
-//! What a node gives counts if it holds together: a quorum's certificate for a leaf of this exchange, and the NRO and
-//! the evidence that the leaf names. Shares that rest on the same (verdict, NRO and evidence; rounds may differ) are put together,
-//! and `q` of them are combined without checking each. If the token is wrong, each is checked against its member's public
-//! share in the view; the wrong ones are done without from then on, and their givers named.
+//! A server's response counts if it is consistent: a quorum certificate for a leaf of this exchange, and the NRO and
+//! the evidence that the leaf names. Shares that rest on the same (verdict, NRO and evidence; rounds may differ) are
+//! grouped, and `q` of them are combined without checking each. If the token is wrong, each is checked against its
+//! member's public share in the view; the wrong ones are discarded, and their senders reported.
 //!
 //! Shares are those of the epoch that voted, which may be an earlier one than that of the members who are asked.
 //!
 //! # Guarantees
 //!
-//! - A token that comes out is the cluster's for this exchange and verdict, whatever the nodes gave (test
+//! - A token that comes out is the cluster's for this exchange and verdict, whatever the servers gave (test
 //!   `a_wrong_share_is_done_without_and_its_giver_asked_last_from_then_on`).
-//! - Whoever is named gave what does not hold (same test).
+//! - A server is reported only if it sent something invalid (same test).
 
 use std::sync::Arc;
 
@@ -23,15 +23,15 @@ use fairpost_proto::threshold::{self, Message, Share, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Certificate;
 
-use super::answer;
+use super::response;
 
-/// An answer that nodes give with a token, and that a token and what it rests on make as well.
-pub(super) trait Combined {
+/// An answer that servers give with a token, and that a token and what it rests on make as well.
+pub(super) trait FromShares {
     /// The answer.
     fn of(parts: ShareParts, token: &Token) -> Self;
 }
 
-impl Combined for v1::Outcome {
+impl FromShares for v1::Outcome {
     fn of(parts: ShareParts, token: &Token) -> Self {
         Self {
             state: parts.state,
@@ -42,7 +42,7 @@ impl Combined for v1::Outcome {
     }
 }
 
-impl Combined for ProofParts {
+impl FromShares for ProofParts {
     fn of(ShareParts { state, nro, evidence, certificate, .. }: ShareParts, token: &Token) -> Self {
         Self { state, nro, evidence, certificate, token: token.to_bytes().to_vec() }
     }
@@ -56,7 +56,7 @@ pub(super) struct Shares {
 }
 
 /// A token, and what it rests on.
-pub(super) type Made = (ShareParts, Token);
+pub(super) type CombinedToken = (ShareParts, Token);
 
 /// What shares rest on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Shares {
         Self { trust, exchange, sets: Vec::new() }
     }
 
-    /// Takes what the node at `place` gave, once; or says how it lies.
+    /// Takes what the server at `place` gave, once; or says how it lies.
     pub(super) fn take(&mut self, place: usize, given: ShareParts) -> Result<(), String> {
         let (ground, share) = self.check(&given)?;
         let index = self.index(ground, place, &share)?;
@@ -96,7 +96,7 @@ impl Shares {
     }
 
     /// The token and what it rests on, if there are shares for it; and the places whose shares are wrong, with how.
-    pub(super) fn combine(&mut self) -> (Option<Made>, Vec<(usize, String)>) {
+    pub(super) fn combine(&mut self) -> (Option<CombinedToken>, Vec<(usize, String)>) {
         let mut liars = Vec::new();
         let mut sets = std::mem::take(&mut self.sets);
         let mut made = None;
@@ -135,20 +135,26 @@ impl Shares {
     }
 
     fn check(&self, given: &ShareParts) -> Result<(Ground, Share), String> {
-        let verdict = answer::verdict(given.state())?;
+        let verdict = response::verdict(given.state())?;
         let certificate = Certificate::parse(&given.certificate).map_err(|error| error.to_string())?;
         let leaf = *certificate.leaf();
         if leaf.exchange != self.exchange {
-            return Err(format!("its certificate is for exchange {}, not {}", leaf.exchange, self.exchange));
+            return Err(format!(
+                "its quorum certificate is for exchange {}, not {}",
+                leaf.exchange, self.exchange
+            ));
         }
         if leaf.verdict != verdict {
-            return Err(format!("it says {verdict}, and its certificate is for {}", leaf.verdict));
+            return Err(format!(
+                "the server reports {verdict}, but its quorum certificate is for {}",
+                leaf.verdict
+            ));
         }
         let evidence = Some(&given.evidence).filter(|bytes| !bytes.is_empty()).map(|bytes| Digest::of(bytes));
         let found = (Digest::of(&given.nro), evidence);
         if found != (leaf.nro, leaf.evidence) {
             return Err(format!(
-                "its certificate names {:?}, and with it came {found:?}",
+                "its quorum certificate names {:?}, but it sent {found:?}",
                 (leaf.nro, leaf.evidence)
             ));
         }
@@ -170,7 +176,7 @@ impl Shares {
         }
         let members = self.trust.view_of(ground.epoch).map_or(0, |view| view.members().len());
         let index = (0..).take(members).find(|index| self.verify(ground, *index, share).is_ok());
-        index.ok_or_else(|| format!("it is no member's share of epoch {}", ground.epoch))
+        index.ok_or_else(|| format!("the signature share is not from a member of epoch {}", ground.epoch))
     }
 
     fn message(&self, verdict: Verdict) -> Message {

@@ -1,39 +1,40 @@
-//! Watching an exchange: the verdict as soon as there is one, from whichever node has it.
+//! Watching an exchange: the verdict as soon as there is one, from whichever server has it.
 //!
 //! # Specification
 //!
-//! One node is watched (`Exchange.Watch`). It must say how the exchange stands within [`Options::attempt`], and from then on
-//! give a sign of life within [`Options::silence`]. One that is silent for longer, fails, lies, or ends its stream is left
-//! for the next, by the [`Schedule`]. However often it says that there is no verdict, the caller hears it once a second at most, and
-//! one that says it without a pause is left, too. Who has not even taken the call within [`Options::attempt`] has as long again: the
-//! connection may still be under way.
+//! One server is watched (`Exchange.Watch`). It must send the exchange's state within [`Options::attempt`], and from
+//! then on send a keepalive within [`Options::silence`]. One that is silent for longer, fails, sends something invalid,
+//! or ends its stream is replaced by the next, by the [`Schedule`]. However often it says that there is no verdict, the
+//! caller hears it once a second at most, and a server that floods the stream is replaced, too. A server that has not
+//! even accepted the call within [`Options::attempt`] gets as long again, because the connection may still be being
+//! established.
 //!
-//! Every [`Options::second_opinion`], other nodes are asked for the status: as many as may be compromised. If the watched node
-//! hides the verdict, it is one of these itself, so that not all of the others can hide it as well.
+//! Every [`Options::second_opinion`], other servers are asked for the status: as many as may be compromised. If the
+//! watched server hides the verdict, it is one of these itself, so that not all of the others can hide it as well.
 //!
-//! A node that has no place for a watch may answer questions all the same. So when one turns the watch away, others are asked for the
-//! status at once, and from then on four times within [`Options::deadline`] at least, until a node can be watched: one more than may
-//! be compromised, so that an honest one is always among them. The verdict comes later then, and the watch does not end (tests
-//! `where_no_node_has_a_place_for_a_watch_the_status_is_asked_for`, `where_no_node_has_a_place_for_a_watch_one_that_is_down_is_not_asked_alone`),
-//! also if no answer comes to one of these questions (test `where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again`).
+//! A server that is at its limit of watches may still answer status requests. So when one refuses the watch, others are
+//! asked for the status at once, and from then on four times within [`Options::deadline`] at least, until a server can
+//! be watched: one more than may be compromised, so that an honest one is always among them. The verdict comes later
+//! then, and the watch does not end (tests `where_no_node_has_a_place_for_a_watch_the_status_is_asked_for`,
+//! `where_no_node_has_a_place_for_a_watch_one_that_is_down_is_not_asked_alone`), also if no answer comes to one of these requests (test `where_no_node_has_a_place_for_a_watch_there_is_time_to_ask_again`).
 //!
-//! Honest nodes may have no token to give, since they do not reach each other. So when there has been no verdict for
-//! [`Options::second_opinion`], or a node lies, is silent or can't get on, all are asked for their shares (`collect`). Who
-//! knows no verdict is asked again after about `second_opinion`, then after twice and four times as long: a
-//! watch that lasts for days asks each node every two minutes. The first share that holds shows that there is a
-//! certificate: from then on the others are asked as a call asks them.
+//! Honest servers may have no token to give, since they do not reach each other. So when there has been no verdict for
+//! [`Options::second_opinion`], or a server sends something invalid, times out or makes no progress, all are asked for
+//! their shares (`collect_shares`). A server that knows no verdict is asked again after about `second_opinion`, then
+//! after twice and four times as long: a watch that lasts for days asks each server every two minutes. The first valid
+//! share shows that there is a quorum certificate: from then on the others are asked as a call asks them.
 //!
-//! When the cluster has a newer view, the watch starts over with its members (`follow`).
+//! When the cluster has a newer view, the watch starts over with its members (`view_refresh`).
 //!
 //! # Guarantees
 //!
-//! - A verdict is believed with its token only (`answer::outcome`), and is the last event.
-//! - No node hides a verdict for longer than [`Options::second_opinion`] and [`Options::attempt`] together (test
+//! - A verdict is trusted only with its token (`response::outcome`), and is the last event.
+//! - No server hides a verdict for longer than [`Options::second_opinion`] and [`Options::attempt`] together (test
 //!   `a_watched_node_that_lies_hides_nothing_for_long`), and none that stops for longer than [`Options::silence`].
-//! - Where `q` nodes hold the certificate, the verdict comes within four times [`Options::second_opinion`], whether or not any
-//!   of them reaches another (test `a_verdict_that_no_node_can_give_is_put_together_from_shares`).
-//! - All that is under way lives in the [`Watch`]: [`Watch::next`] may be dropped at any moment, and nothing is lost; when
-//!   the watch is dropped, nothing goes on.
+//! - Where `q` servers have the quorum certificate, the verdict comes within four times [`Options::second_opinion`],
+//!   whether or not any of them reaches another (test `a_verdict_that_no_node_can_give_is_put_together_from_shares`).
+//! - All pending work lives in the [`Watch`]: [`Watch::next`] may be dropped at any moment, and nothing is lost; when
+//!   the watch is dropped, all of it stops.
 //!
 //! [`Options::attempt`]: super::Options::attempt
 //! [`Options::deadline`]: super::Options::deadline
@@ -52,23 +53,23 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Response, Status, Streaming};
 
-use super::answer::{self, Judged};
-use super::ask;
-use super::collect::{self, Collecting, Rest};
+use super::call;
+use super::collect_shares::{self, ShareBackoff, ShareCollector};
 use super::error::{Error, Fault};
-use super::follow::{self, POLL};
+use super::response::{self, CheckedResponse};
 use super::schedule::Schedule;
-use super::shares::Combined as _;
-use super::tally::{Believed, Said, Tally};
+use super::shares::FromShares as _;
+use super::tally::{AgreedResponse, ResponseTally, UnprovenResponse};
+use super::view_refresh::{self, POLL};
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// After a stream that lasted for so long, the pauses begin anew.
+/// After a stream that lasted for so long, the pauses begin again.
 const GOOD: Duration = Duration::from_secs(5);
-/// For so long after a node's "undecided" the caller does not hear the same from it again.
+/// For so long after a server's "undecided" the caller does not hear the same from it again.
 const QUIET: Duration = Duration::from_secs(1);
-/// A node that has said it so often within that time is left. An honest one says it more rarely in a whole stream.
+/// A server that has said it so often within that time is left. An honest one says it more rarely in a whole stream.
 const TOO_EARLY: u32 = 32;
 
 /// What a watch has seen.
@@ -78,7 +79,7 @@ const TOO_EARLY: u32 = 32;
 )]
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A node says that there is no verdict yet. It is not proven, and comes again every ten seconds or so.
+    /// A server says that there is no verdict yet. It is not proven, and comes again every ten seconds or so.
     Undecided,
     /// The verdict, proven. It is the last event.
     Decided(Outcome),
@@ -99,18 +100,18 @@ pub struct Watch<'w> {
     line: Line,
     /// Whom to watch next, and when.
     schedule: Schedule,
-    /// Whether a node had no place for it, and none has been heard since.
+    /// Whether a server had no place for it, and none has been heard since.
     turned_away: bool,
-    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, Said>)>>,
+    checks: FuturesUnordered<BoxFuture<'static, (usize, Result<v1::Outcome, UnprovenResponse>)>>,
     next_check: Instant,
     checked: usize,
-    shares: Collecting<'w>,
-    tally: Tally,
-    /// Since when no node has said anything useful; later by all the time in which nobody waited for an event.
+    shares: ShareCollector<'w>,
+    tally: ResponseTally,
+    /// Since when no server has said anything useful; later by all the time in which nobody waited for an event.
     alone: Instant,
     /// When somebody last stopped waiting.
     left: Instant,
-    /// The verdict, if its token was made here: it is told once the nodes have that.
+    /// The verdict, if its token was made here: it is told once the servers have that.
     made: Option<(BoxFuture<'static, ()>, Outcome)>,
     done: bool,
 }
@@ -124,7 +125,7 @@ impl Drop for Waiting<'_, '_> {
     }
 }
 
-/// The node that is watched.
+/// The server that is watched.
 enum Line {
     Idle,
     Opening {
@@ -193,12 +194,12 @@ impl Line {
         matches!(self, Self::Open { heard: true, .. })
     }
 
-    /// Whether the watched node says undecided without a pause.
+    /// Whether the watched server says undecided without a pause.
     const fn is_flood(&self) -> bool {
         matches!(self, Self::Open { early, .. } if *early >= TOO_EARLY)
     }
 
-    /// Whether the caller hears that the node at `place` says undecided now.
+    /// Whether the caller hears that the server at `place` says undecided now.
     fn tells(&mut self, place: usize, now: Instant) -> bool {
         match self {
             Self::Open { place: watched, quiet, early, .. } if *watched == place => {
@@ -219,15 +220,15 @@ impl Line {
 /// What [`Watch::next`] waits for.
 enum Happened {
     Word(usize, Word),
-    Checked(usize, Result<v1::Outcome, Said>),
-    Share(usize, collect::Given),
+    Checked(usize, Result<v1::Outcome, UnprovenResponse>),
+    Share(usize, collect_shares::ShareResponse),
     Superseded,
     Time,
 }
 
 impl Client {
-    /// Either party watches the exchange: [`Watch::next`] gives the verdict as soon as there is one, and says meanwhile
-    /// that there is none. Nothing is sent before it is called.
+    /// Either party watches the exchange: [`Watch::next`] returns the verdict as soon as there is one, and reports
+    /// "undecided" meanwhile. Nothing is sent before it is called.
     ///
     /// # Errors
     ///
@@ -235,7 +236,7 @@ impl Client {
     /// could accept the sender's certificate, [`Error::Evidence`] comes from [`Watch::next`], which asks for one.
     pub fn watch<'w>(&'w self, identity: &'w Identity, mail: &'w SealedMail) -> Result<Watch<'w>, Error> {
         let is_checked = match self.check_mail_offline(mail) {
-            Err(error) if follow::depends_on_view(&error) => false,
+            Err(error) if view_refresh::depends_on_view(&error) => false,
             checked => checked.map(|()| true)?,
         };
         check_party(identity, mail, Party::Either)?;
@@ -261,7 +262,7 @@ impl Client {
             checks: FuturesUnordered::new(),
             next_check: now + quiet,
             checked: 0,
-            shares: Collecting::new(self, identity, mail, now + quiet).resting(Rest(quiet)),
+            shares: ShareCollector::new(self, identity, mail, now + quiet).resting(ShareBackoff(quiet)),
             tally: self.tally(),
             alone: now,
             left: now,
@@ -282,9 +283,10 @@ impl Watch<'_> {
     ///
     /// # Errors
     ///
-    /// After one that [is retryable](Error::is_retryable), calling again goes on. [`Error::Rejected`] is the end if it is not.
-    /// [`Error::NotReached`], [`Error::NoQuorum`] and [`Error::NotBelieved`] come when no node has said anything useful for
-    /// [`Options::deadline`](super::Options::deadline), while somebody waited for it.
+    /// After one that [is retryable](Error::is_retryable), calling again resumes the watch. [`Error::Rejected`] ends
+    /// the watch unless it is retryable. [`Error::NotReached`], [`Error::NoQuorum`] and [`Error::NotBelieved`] come
+    /// when no server has said anything useful for [`Options::deadline`](super::Options::deadline), while somebody
+    /// waited for it.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
         self.alone += self.left.elapsed();
         let waiting = Waiting(self);
@@ -336,7 +338,7 @@ impl Watch<'_> {
                 let mut tally = mem::replace(&mut self.tally, self.client.tally());
                 if let Some(place) = self.line.place() {
                     let limits = &self.client.options;
-                    tally.cut_off(place, ask::silent(limits.attempt.min(limits.deadline)));
+                    tally.cut_off(place, call::silent(limits.attempt.min(limits.deadline)));
                 }
                 // From here on it may be dropped: then the caller has had no error, and gets it after as long again.
                 self.alone = Instant::now();
@@ -373,7 +375,7 @@ impl Watch<'_> {
         Ok(())
     }
 
-    /// Asks others than the watched node, another one first each time.
+    /// Asks others than the watched server, another one first each time.
     fn check(&mut self) -> Result<(), Error> {
         let nodes = &self.client.roster.nodes;
         let others = (0..nodes.len()).map(|step| (self.checked + step) % nodes.len());
@@ -388,8 +390,8 @@ impl Watch<'_> {
             self.checks.push(Box::pin(async move {
                 let given = match timeout(limit, exchange.get_status(request)).await {
                     Ok(Ok(given)) => Ok(given.into_inner()),
-                    Ok(Err(status)) => Err(ask::interpret(&status)),
-                    Err(_elapsed) => Err(ask::silent(limit)),
+                    Ok(Err(status)) => Err(call::interpret(&status)),
+                    Err(_elapsed) => Err(call::silent(limit)),
                 };
                 (place, given)
             }));
@@ -409,7 +411,7 @@ impl Watch<'_> {
         !self.line.is_heard() && Instant::now() >= self.alone + self.client.options.deadline
     }
 
-    /// What came from the watched node.
+    /// What came from the watched server.
     fn heard(&mut self, place: usize, word: Word) -> Result<Option<Event>, Error> {
         let (now, limits) = (Instant::now(), &self.client.options);
         let mut told = Duration::ZERO;
@@ -430,19 +432,23 @@ impl Watch<'_> {
             // The node ends a stream that has lasted long enough, or it stops.
             Word::Ended => None,
             Word::Status(status) => {
-                told = ask::retry_delay(&status);
-                let said = ask::interpret(&status);
-                if let Said::Failed(Fault::Overloaded, message) = &said
+                told = call::retry_delay(&status);
+                let said = call::interpret(&status);
+                if let UnprovenResponse::Failed(Fault::Overloaded, message) = &said
                     && !mem::replace(&mut self.turned_away, true)
                 {
-                    tracing::debug!(place, message, "a node takes no watch; others are asked for the status");
+                    tracing::debug!(
+                        place,
+                        message,
+                        "a server refused the watch; polling the others for the status"
+                    );
                     self.next_check = now;
                 }
                 Some(said)
             }
-            Word::Silent if self.line.is_heard() => Some(ask::silent(limits.silence)),
+            Word::Silent if self.line.is_heard() => Some(call::silent(limits.silence)),
             Word::Silent => {
-                let said = ask::silent(limits.attempt);
+                let said = call::silent(limits.attempt);
                 if let Line::Opening { until, late, .. } = &mut self.line
                     && !*late
                 {
@@ -460,7 +466,7 @@ impl Watch<'_> {
         }
     }
 
-    /// Leaves the watched node for the next; it has told to wait for so long before it is asked again.
+    /// Leaves the watched server for the next; it has told to wait for so long before it is asked again.
     fn hang_up(&mut self, place: usize, now: Instant, told: Duration) {
         let line = mem::replace(&mut self.line, Line::Idle);
         if line.is_heard() {
@@ -469,28 +475,28 @@ impl Watch<'_> {
         if matches!(line, Line::Open { since, .. } if now.duration_since(since) >= GOOD) {
             self.schedule = self.client.one_at_a_time(now);
         }
-        self.schedule.failed(place, now, told, ask::share());
+        self.schedule.failed(place, now, told, call::share());
     }
 
     /// Whether an answer proves itself.
     fn judge(&mut self, place: usize, given: v1::Outcome) -> Result<Option<Event>, Error> {
         let client = self.client.clone();
         let asker = self.identity.key_id();
-        match answer::outcome(&client.trust, asker, self.mail.nro(), crate::now(), given) {
-            Ok(Judged::Proven(outcome)) => {
+        match response::outcome(&client.trust, asker, self.mail.nro(), crate::now(), given) {
+            Ok(CheckedResponse::Proven(outcome)) => {
                 client.roster.answered(place);
                 self.end();
                 Ok(Some(Event::Decided(outcome)))
             }
-            Ok(Judged::Undecided) => {
+            Ok(CheckedResponse::Undecided) => {
                 self.alone = Instant::now();
                 let tells = self.line.tells(place, self.alone);
                 if self.line.is_flood() {
                     self.hang_up(place, self.alone, Duration::ZERO);
-                    let message = "says undecided without a pause".to_owned();
-                    return self.take(place, Said::Failed(Fault::Broken, message)).map(|()| None);
+                    let message = "floods the stream with undecided messages".to_owned();
+                    return self.take(place, UnprovenResponse::Failed(Fault::Broken, message)).map(|()| None);
                 }
-                self.tally.hear(place, Said::Undecided);
+                self.tally.hear(place, UnprovenResponse::Undecided);
                 Ok(tells.then_some(Event::Undecided))
             }
             Err(lie) => {
@@ -498,29 +504,31 @@ impl Watch<'_> {
                 if self.line.place() == Some(place) {
                     self.hang_up(place, Instant::now(), Duration::ZERO);
                 }
-                let message = format!("its answer does not prove itself: {lie}");
-                self.take(place, Said::Failed(Fault::Lied, message)).map(|()| None)
+                let message = format!("its answer does not verify: {lie}");
+                self.take(place, UnprovenResponse::Failed(Fault::Lied, message)).map(|()| None)
             }
         }
     }
 
     /// Makes the token if a share is enough for it, with those that came before.
-    fn combine(&mut self, place: usize, given: collect::Given) {
+    fn combine(&mut self, place: usize, given: collect_shares::ShareResponse) {
         let Some((parts, token)) = self.shares.take(place, given) else { return };
         let handing = self.client.hand_in(self.mail.exchange(), parts.state, &token);
         let (trust, asker, given) =
             (&self.client.trust, self.identity.key_id(), v1::Outcome::of(parts, &token));
-        match answer::outcome(trust, asker, self.mail.nro(), crate::now(), given) {
-            Ok(Judged::Proven(outcome)) => {
+        match response::outcome(trust, asker, self.mail.nro(), crate::now(), given) {
+            Ok(CheckedResponse::Proven(outcome)) => {
                 self.end();
                 self.made = Some((handing, outcome));
             }
-            Ok(Judged::Undecided) => {}
-            Err(lie) => tracing::warn!(lie, "a quorum's shares make an answer that does not prove itself"),
+            Ok(CheckedResponse::Undecided) => {}
+            Err(lie) => {
+                tracing::warn!(lie, "the answer combined from a quorum's signature shares does not verify")
+            }
         }
     }
 
-    /// Nothing goes on, and nothing comes any more.
+    /// Nothing continues, and nothing comes any more.
     fn end(&mut self) {
         (self.done, self.line) = (true, Line::Idle);
         (self.superseded, self.superseded_soon) = (Box::pin(pending()), Box::pin(pending()));
@@ -529,8 +537,8 @@ impl Watch<'_> {
     }
 
     /// Takes down what does not prove itself.
-    fn take(&mut self, place: usize, said: Said) -> Result<(), Error> {
-        if let Said::Failed(fault, _) = &said {
+    fn take(&mut self, place: usize, said: UnprovenResponse) -> Result<(), Error> {
+        if let UnprovenResponse::Failed(fault, _) = &said {
             if *fault != Fault::Lied {
                 self.client.roster.failed(place);
             }
@@ -539,7 +547,7 @@ impl Watch<'_> {
             }
         }
         match self.tally.hear(place, said) {
-            Some(Believed::Rejected(code, reason)) => {
+            Some(AgreedResponse::Rejected(code, reason)) => {
                 if reason.is_retryable() {
                     (self.tally, self.alone) = (self.client.tally(), Instant::now());
                 } else {

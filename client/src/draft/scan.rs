@@ -1,11 +1,12 @@
-//! Goes through a mail once: where its private lines are, and what its sender should know.
+//! Scans a mail in one pass for its private header fields, and for anything that deserves a warning.
 //!
-//! The body is read only where further headers may be: in multiparts, in forwarded mails, and in files of several mails.
+//! The body is read only where further headers may be: in multiparts, in forwarded mails, and in files of several
+//! mails.
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-use super::header::{Content, Header, Multipart, People};
+use super::header::{Addressees, Content, Header, Multipart};
 use super::lines::{Encoding, Lines};
 use super::warning::FileKind;
 
@@ -24,7 +25,7 @@ pub(super) struct Findings {
     pub(super) is_utf16: bool,
     /// How many mails are in the file.
     pub(super) mails: u64,
-    pub(super) people: People,
+    pub(super) people: Addressees,
 }
 
 /// Reads `mail` to its end, and tells what to leave out, counted from where it stood.
@@ -208,7 +209,8 @@ impl Scanner<'_> {
     }
 }
 
-/// Whether programs write such a line above a header: nothing; "From " in an mbox file; the length of the mail, as Apple Mail.
+/// Whether programs write such a line above a header: nothing; "From " in an mbox file; the length of the mail, as
+/// Apple Mail.
 fn is_above_header(line: &[u8]) -> bool {
     line.trim_ascii().iter().all(u8::is_ascii_digit) || line.starts_with(b"From ")
 }

@@ -1,4 +1,4 @@
-//! Taking over the certificate that an authority has issued for an identity.
+//! Installs the certificate that a CA has issued for an identity.
 
 use std::cmp::Reverse;
 use std::mem;
@@ -12,14 +12,14 @@ use super::{Identity, advice};
 use crate::certificates::path::{self, Failure, Path, Purpose};
 use crate::certificates::{self, CertificateBundle};
 
-/// Why a certificate is not taken. The identity stays as it was.
+/// Why a certificate is rejected. The identity is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertifyError {
     /// None of the certificates is for the identity's key.
     #[error(
-        "no certificate in it is for this identity's key {expected}{}. Send your authority the request of `fairpost identity \
-         request`, and install what comes back",
+        "no certificate in the file is for this identity's key {expected}{}. Send your CA the request from \
+         `fairpost identity request`, and install the certificate that it issues",
         found.as_ref().map(|key| format!(", but one for key {key}")).unwrap_or_default()
     )]
     ForeignKey {
@@ -30,8 +30,8 @@ pub enum CertifyError {
     },
     /// The certificate writes the address as no cluster takes it.
     #[error(
-        "the certificate is for {found:?}, and clusters compare addresses letter by letter, with domains in small letters: with it \
-         nobody can take part. Ask your authority for a certificate for {address:?}, written exactly so"
+        "the certificate is for {found:?}, which is unusable: clusters compare addresses exactly, with the domain \
+         in lower case. Ask your CA for a certificate for {address:?}, spelled exactly like that"
     )]
     Spelling {
         /// The address in the certificate.
@@ -41,9 +41,9 @@ pub enum CertifyError {
     },
     /// The certificate writes the address otherwise, and the one that the identity has is still good.
     #[error(
-        "the certificate is for {found:?}, and this identity is {address:?}: mail on its way to that needs the present \
-         certificate, which lasts until {not_after}. Ask your authority for a certificate for {address:?}, written exactly so, or \
-         install this one then"
+        "the certificate is for {found:?}, and this identity is {address:?}: pending mail to that address needs \
+         the current certificate, which is valid until {not_after}. Ask your CA for a certificate for \
+         {address:?}, spelled exactly like that, or install this one after that date"
     )]
     OtherSpelling {
         /// The address in the certificate.
@@ -54,7 +54,7 @@ pub enum CertifyError {
         not_after: Timestamp,
     },
     /// The certificate is not for this address, not valid now, or not for signing mail.
-    #[error("the certificate does not suit {address}: {source}. {}", advice::for_problem(source))]
+    #[error("the certificate is not valid for {address}: {source}. {}", advice::for_problem(source))]
     Unsuitable {
         /// The identity's address.
         address: Address,
@@ -63,8 +63,8 @@ pub enum CertifyError {
     },
     /// The certificate of the issuer is there, and shows that this one, or itself, is not as it was issued.
     #[error(
-        "the certificate is damaged, or {issuer:?} did not issue it: its signature does not hold ({source}). Save the \
-         certificates anew from where they came, or ask your authority for them again"
+        "the certificate is damaged, or {issuer:?} did not issue it: its signature does not verify ({source}). \
+         Save the certificates again from their source, or ask your CA for them again"
     )]
     Damaged {
         /// Who is said to have issued it.
@@ -72,10 +72,10 @@ pub enum CertifyError {
         /// What is wrong.
         source: chain::Error,
     },
-    /// No cluster can believe this authority.
+    /// No cluster can trust this CA.
     #[error(
-        "no cluster can believe a certificate that {issuer:?} has issued{}: ask for one of an authority that signs with Ed25519, \
-         with ECDSA on P-256 or P-384, or with RSA of 2048 bits or more",
+        "no cluster can trust a certificate that {issuer:?} has issued{}: ask for one from a CA that signs with \
+         Ed25519, with ECDSA on P-256 or P-384, or with RSA of 2048 bits or more",
         source.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default()
     )]
     Issuer {
@@ -84,30 +84,31 @@ pub enum CertifyError {
         /// What is wrong with its certificate; none where the signature alone tells.
         source: Option<chain::Error>,
     },
-    /// No authority of the cluster vouches for the certificate.
-    #[error("the cluster does not believe this certificate: {source}. {}", advice::for_problem(source))]
+    /// No CA of the cluster certifies the certificate.
+    #[error("the cluster does not trust this certificate: {source}. {}", advice::for_problem(source))]
     NotBelieved {
         /// Why not.
         source: chain::Error,
     },
 }
 
-/// What became of an identity that was certified.
+/// The result of installing a certificate.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Certified {
-    /// How the address was written before, if the certificate writes it with other capitals: cards made before name that.
+    /// How the address was written before, if the certificate writes it with other capitals: cards made before name
+    /// that.
     pub address_before: Option<Address>,
-    /// Who issued the last certificate, if its own was not at hand, and no cluster was asked about: then nobody has checked
-    /// the last signature.
+    /// Who issued the last certificate, if its own was not at hand, and no cluster was asked about: then nobody has
+    /// checked the last signature.
     pub unproven_issuer: Option<String>,
 }
 
 impl Identity {
-    /// Takes over the certificate for this identity's key, and those that lead up from it to an authority. Order does not
-    /// matter, nor what else is there. With `cluster`, it must believe them.
+    /// Installs the certificate for this identity's key, with its chain up to a CA. Order does not matter, and
+    /// unrelated certificates are ignored. If `cluster` is given, it must trust the chain.
     ///
-    /// Certificates of authorities alone are added to the certificate that the identity has.
+    /// Certificates of CAs alone are added to the certificate that the identity has.
     ///
     /// # Errors
     ///
@@ -172,7 +173,7 @@ impl Identity {
         }
     }
 
-    /// The certificate that the identity has, with authorities' that have come later; none if they add nothing to it.
+    /// The certificate that the identity has, with CAs' that have come later; none if they add nothing to it.
     fn complete(
         &self,
         bundle: &CertificateBundle,

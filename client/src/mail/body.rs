@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::lines::{Lines, Stop};
+use super::lines::{Lines, PartEnd};
 
 /// How much is decoded at a time, at least.
 const CHUNK: usize = 8192;
@@ -22,11 +22,11 @@ pub(super) enum Encoding {
 pub(super) struct Body<'l, 'i> {
     lines: &'l mut Lines<'i>,
     decoder: Decoder,
-    /// It is base64 within a text, and ends where that goes on.
+    /// It is base64 within a text, and ends where that continues.
     is_run: bool,
     decoded: Vec<u8>,
     given: usize,
-    stop: Option<Stop>,
+    stop: Option<PartEnd>,
 }
 
 impl<'l, 'i> Body<'l, 'i> {
@@ -45,7 +45,7 @@ impl<'l, 'i> Body<'l, 'i> {
     }
 
     /// Passes over the rest, undecoded, and tells what ended the part.
-    pub(super) fn finish(self) -> io::Result<Stop> {
+    pub(super) fn finish(self) -> io::Result<PartEnd> {
         match self.stop {
             Some(stop) => Ok(stop),
             None => self.lines.skip(),
@@ -61,7 +61,7 @@ impl<'l, 'i> Body<'l, 'i> {
                 let (text, end) = self.lines.piece();
                 let text = if self.is_run && self.lines.starts() { unquoted(text) } else { text };
                 self.decoder.push(text, end, &mut self.decoded);
-                self.stop = (self.is_run && self.decoder.has_ended()).then_some(Stop::End);
+                self.stop = (self.is_run && self.decoder.has_ended()).then_some(PartEnd::End);
             }
             if let Some(stop) = self.stop {
                 self.decoder.finish(stop, &mut self.decoded);
@@ -107,9 +107,9 @@ impl Decoder {
         matches!(self, Self::Base64(Base64 { ended: true, .. }))
     }
 
-    fn finish(&mut self, stop: Stop, out: &mut Vec<u8>) {
+    fn finish(&mut self, stop: PartEnd, out: &mut Vec<u8>) {
         match self {
-            Self::Identity { end } if stop == Stop::End => out.append(end),
+            Self::Identity { end } if stop == PartEnd::End => out.append(end),
             Self::Identity { .. } => {}
             Self::Base64(base64) => base64.finish(out),
             Self::Quoted(quoted) => quoted.finish(out),
@@ -126,8 +126,8 @@ pub(super) fn begins_run(line: &[u8]) -> bool {
     RUNS.iter().any(|run| line.starts_with(run))
 }
 
-/// A line without what mail programs put before it when they quote or indent, and without blanks after it: no-break spaces, too, in
-/// UTF-8 and in Latin-1.
+/// A line without what mail programs put before it when they quote or indent, and without blanks after it: no-break
+/// spaces, too, in UTF-8 and in Latin-1.
 fn unquoted(mut line: &[u8]) -> &[u8] {
     while let [b' ' | b'\t' | b'>' | b'|' | 0xC2 | 0xA0, rest @ ..] = line {
         line = rest;
@@ -143,9 +143,9 @@ const LINE: usize = 76;
 /// A word with so many letters is none of a sentence.
 const WORD: usize = 40;
 
-/// Base64 ends with its padding, or above a footer; a banner above it is passed over. A line belongs to one of these if it
-/// holds other characters than base64, or is a sentence. So do short lines above it, but for the first: that is the last line of the
-/// data.
+/// Base64 ends with its padding, or above a footer; a banner above it is passed over. A line belongs to one of these if
+/// it holds other characters than base64, or is a sentence. So do short lines above it, but for the first: that is the
+/// last line of the data.
 #[derive(Default)]
 struct Base64 {
     bits: u32,

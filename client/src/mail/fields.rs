@@ -1,13 +1,13 @@
 //! The header fields that say what a part is (RFC 2045 §5, RFC 2183, RFC 2231).
 //!
-//! A parser of its own, because it must be linear in what it is given: each of a hostile mail's many parts may
-//! bring a header as long as the limits allow.
+//! A parser of its own, because it must be linear in what it is given: each of a hostile mail's many parts may bring a
+//! header as long as the limits allow.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::body::{Encoding, begins_run, decode_escapes};
-use super::lines::{Lines, MAX_BOUNDARY, Stop};
+use super::lines::{Lines, MAX_BOUNDARY, PartEnd};
 use super::{EXTENSION, Error, MAX_FIELD, MAX_HEADER, MEDIA_TYPE};
 
 /// What a part's header says about it.
@@ -54,7 +54,7 @@ const NAMES: [&str; 3] = ["Content-Type", "Content-Disposition", "Content-Transf
 
 /// Reads a header. `default` is the media type of a part that names none. The stop is there when the header ran
 /// into it, so that there is no content.
-pub(super) fn read(lines: &mut Lines<'_>, default: &str) -> Result<(Part, Option<Stop>), Error> {
+pub(super) fn read(lines: &mut Lines<'_>, default: &str) -> Result<(Part, Option<PartEnd>), Error> {
     let mut values: [Vec<u8>; 3] = Default::default();
     let mut current: Option<usize> = None;
     let mut length = 0;
@@ -165,8 +165,8 @@ pub(super) fn begins_mail(text: &[u8]) -> bool {
             .any(|line| NAMES.iter().any(|known| name(line).eq_ignore_ascii_case(known.as_bytes())))
 }
 
-/// A file name without its encodings: words (RFC 2047), which many programs write here though it forbids them, and percent
-/// signs (RFC 2231 §4). White space after a word is lost.
+/// A file name without its encodings: words (RFC 2047), which many programs write here though it forbids them, and
+/// percent signs (RFC 2231 §4). White space after a word is lost.
 fn decoded(name: &[u8]) -> Vec<u8> {
     let (mut rest, mut words, mut plain) = (name, Vec::new(), Vec::new());
     while let Some((first, after)) = rest.split_first() {

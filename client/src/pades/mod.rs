@@ -12,7 +12,7 @@
 //! | B-LT | also, the certificates name an OCSP responder or a CRL | their answers, in the document security store |
 //!
 //! The store is part of the signed revision, so a seal covers the whole file, and [`verify()`] rejects any later
-//! change. The seal is the provider's word. The proof inside does not depend on it.
+//! change. The seal is only the provider's statement. The proof inside does not depend on it.
 
 mod cms;
 mod der;
@@ -34,7 +34,7 @@ use fairpost_proto::ids::Timestamp;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-pub use generate::{Generated, generate};
+pub use generate::{TestCertificate, generate};
 pub use key::Key;
 pub use verify::{Report, Status, TrustedCas, verify};
 
@@ -201,7 +201,7 @@ impl Sealer {
 
     /// The CMS signature of a document with this digest.
     async fn sign(&self, digest: &[u8]) -> Result<Vec<u8>, Error> {
-        let unsigned = cms::Unsigned::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
+        let unsigned = cms::UnsignedData::new(&self.chain, self.algorithm, cms::Content::Detached(digest));
         let signature = self.key.sign(self.algorithm, unsigned.attributes()).await?;
         if !unsigned.is_signed_by_own_key(&signature) {
             return Err(Error::Configuration("the seal certificate does not belong to the key".to_owned()));

@@ -1,4 +1,4 @@
-//! What a file is, as far as its beginning tells: for messages to people who gave another one than they meant.
+//! Detects a file's kind from its first bytes, for error messages when a user gives the wrong file.
 
 use std::fmt;
 
@@ -100,7 +100,7 @@ impl Kind {
             Self::Proof => "a proof",
             Self::Sealed => "the sealed part of a mail",
             Self::OutlookMail => {
-                "an Outlook .msg file, which Outlook alone can read: save the attachment from there, and give that"
+                "an Outlook .msg file, which only Outlook can read: save the attachment from there, and give that"
             }
             Self::Zip => "a zip archive: unpack it, and give what was in it",
             Self::Opening => "the opening of a mail",

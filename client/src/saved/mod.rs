@@ -1,14 +1,14 @@
-//! What people saved out of a mail: a card, a trust file, a certificate, a proof, in whatever came around it.
+//! Extracts a card, a trust file, a certificate or a proof from a mail or file that a user has saved.
 //!
-//! A mail may bring such a thing in its text or as an attachment, in any encoding, in HTML alone, forwarded, quoted; and Windows may have
-//! made UTF-16 of it. [`pieces`] gives all that is in there, decoded; [`text`] what stands there in PEM. For the sealed part, which
-//! may be long, see [`crate::mail::find`], which goes the same way.
+//! A mail may bring such a thing in its text or as an attachment, in any encoding, in HTML alone, forwarded, quoted;
+//! and Windows may have converted it to UTF-16. [`pieces`] returns all parts, decoded; [`text`] returns the PEM blocks.
+//! For the sealed part, which may be long, see [`crate::mail::find`], which uses the same traversal.
 //!
 //! # Guarantees
 //!
 //! - Memory stays within a few times [`MAX_PIECE`], however long the mail is (`Pieces`).
-//! - What is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and no mail, is refused and not read to its end ([`pieces`]; test
-//!   `what_is_too_long_is_refused`).
+//! - What is longer than [`MAX_MAIL`], or longer than [`MAX_PIECE`] and not a mail, is refused and not read to its end
+//!   ([`pieces`]; test `what_is_too_long_is_refused`).
 
 mod kind;
 
@@ -20,7 +20,7 @@ use fairpost_proto::ids::Digest;
 use mail_parser::decoders::html::html_to_text;
 
 use crate::mail;
-use crate::mail::walk::{self, Leaf, Taken, Visitor};
+use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
 
 pub use kind::Kind;
 
@@ -41,7 +41,10 @@ pub enum Error {
     #[error(transparent)]
     Mail(mail::Error),
     /// It is longer than any that is read.
-    #[error("it is longer than {limit} bytes: save the attachment that is meant, or only the mail's text")]
+    #[error(
+        "the file is larger than {limit} bytes: save only the attachment that you mean, or only the mail's \
+             text"
+    )]
     TooLong {
         /// [`MAX_MAIL`], or [`MAX_PIECE`] for what is no mail.
         limit: u64,
@@ -59,6 +62,9 @@ impl From<mail::Error> for Error {
         }
     }
 }
+
+/// The preferred name of [`Piece`].
+pub type DecodedPart = Piece;
 
 /// One piece of what was saved: the file itself, a text or an attachment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,9 +91,9 @@ impl Piece {
     }
 }
 
-/// Gives each piece of what was saved to `take`: the file as it is, if it is no longer than [`MAX_PIECE`], and then, if it is a mail,
-/// its texts and attachments, however they are encoded and nested. What stands in a mail's text as it is therefore comes twice.
-/// Attachments longer than [`MAX_PIECE`] are left out.
+/// Gives each piece of what was saved to `take`: the file as it is, if it is no longer than [`MAX_PIECE`], and then, if
+/// it is a mail, its texts and attachments, however they are encoded and nested. What stands in a mail's text as it is
+/// therefore comes twice. Attachments longer than [`MAX_PIECE`] are left out.
 ///
 /// # Errors
 ///
@@ -114,8 +120,8 @@ pub fn pieces(mut input: impl Read, take: impl FnMut(&Piece)) -> Result<(), Erro
 }
 
 /// All that stands in PEM in what was saved, each block once, in their order: what [`Card::parse`](crate::Card::parse),
-/// [`trust::parse`](crate::trust::parse) and [`Identity::install`](crate::Identity::install) take. If there is no block that can be
-/// read, the text that comes closest to one.
+/// [`trust::parse`](crate::trust::parse) and [`Identity::install`](crate::Identity::install) take. If there is no block
+/// that can be read, the text that comes closest to one.
 ///
 /// # Errors
 ///
@@ -149,14 +155,14 @@ struct Pieces<T> {
 }
 
 impl<T: FnMut(&Piece)> Visitor for Pieces<T> {
-    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<Taken, mail::Error> {
+    fn visit(&mut self, leaf: &Leaf, content: &mut dyn Read) -> Result<VisitResult, mail::Error> {
         let mut bytes = Vec::new();
         content.take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
         if bytes.len() > MAX_PIECE {
-            return Ok(Taken::All);
+            return Ok(VisitResult::All);
         }
         let piece = Piece { media_type: leaf.media_type.clone(), name: leaf.name.clone(), bytes };
         (self.take)(&piece);
-        Ok(Taken::Copy(piece.bytes))
+        Ok(VisitResult::Copy(piece.bytes))
     }
 }

@@ -1,8 +1,8 @@
-//! What a ceremony makes: a fresh key, or new shares of a key that there is. All that differs between the two is here.
+//! What a ceremony produces: a fresh key, or new shares of the existing key. All that differs between the two is here.
 
 use ed25519_dalek::VerifyingKey;
 
-use super::attempt::Dealt;
+use super::attempt::LoggedDealing;
 use super::{Kind, Offence, Refusal};
 use crate::change::{self, Change};
 use crate::ids::{Digest, KeyId};
@@ -35,7 +35,7 @@ struct Old {
 
 /// What a member deals.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Constant {
+pub(super) enum DealtSecret {
     /// What it has to.
     Right,
     /// [`nothing`].
@@ -53,7 +53,7 @@ fn nothing() -> Option<KeyShare> {
 
 /// What the qualified dealings make.
 #[derive(Clone)]
-pub(super) enum Made {
+pub(super) enum KeyResult {
     /// A genesis with a fresh key.
     Genesis(Box<View>),
     /// New shares of an old key: the commitment to them, and what they sign.
@@ -127,8 +127,9 @@ impl Plan {
         self.proposal.quorum().q() + self.proposal.quorum().f()
     }
 
-    /// How many dealings it takes at least. For a key `f + 1`: then one is an honest member's. Where nobody is expected to be
-    /// compromised, two: so that even there nobody holds the whole key. For new shares as many as old ones make a token.
+    /// How many dealings it takes at least. For a key `f + 1`: then one is an honest member's. Where nobody is expected
+    /// to be compromised, two: so that even there nobody holds the whole key. For new shares as many as old ones make a
+    /// token.
     pub(super) fn least_dealings(&self) -> usize {
         let quorum = self.proposal.quorum();
         match &self.old {
@@ -137,8 +138,9 @@ impl Plan {
         }
     }
 
-    /// How many dealings are awaited of so many participants that may deal. For a key as many as come if `f` do not deal. For new
-    /// shares so many that enough are left if `f` old members deal wrongly or have lost their share, or all there can be.
+    /// How many dealings are awaited of so many participants that may deal. For a key as many as come if `f` do not
+    /// deal. For new shares so many that enough are left if `f` old members deal wrongly or have lost their share, or
+    /// all there can be.
     pub(super) fn wanted_dealings(&self, dealers: usize) -> usize {
         match &self.old {
             None => dealers - self.proposal.quorum().f(),
@@ -154,7 +156,8 @@ impl Plan {
         clean
     }
 
-    /// Whether this member has something to deal: anybody has for a fresh key, and for new shares whoever should have an old one.
+    /// Whether this member has something to deal: anybody has for a fresh key, and for new shares whoever should have
+    /// an old one.
     pub(super) fn may_deal(&self, member: u16) -> bool {
         self.old.as_ref().is_none_or(|old| old.index(member).is_some())
     }
@@ -173,30 +176,35 @@ impl Plan {
     }
 
     /// Whether this member deals what it has to.
-    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> Constant {
+    pub(super) fn constant(&self, member: u16, commitment: &DealingCommitment) -> DealtSecret {
         match (self.share_key(member), commitment.constant()) {
-            (None, _) => Constant::Right,
-            (Some(expected), found) if expected == found => Constant::Right,
-            (_, found) if nothing().is_some_and(|nothing| nothing.public_share() == found) => Constant::Lost,
-            _ => Constant::Wrong,
+            (None, _) => DealtSecret::Right,
+            (Some(expected), found) if expected == found => DealtSecret::Right,
+            (_, found) if nothing().is_some_and(|nothing| nothing.public_share() == found) => {
+                DealtSecret::Lost
+            }
+            _ => DealtSecret::Wrong,
         }
     }
 
     /// What these dealings make.
-    pub(super) fn make<'a>(&self, dealings: impl Iterator<Item = &'a Dealt>) -> Result<Made, String> {
+    pub(super) fn make<'a>(
+        &self,
+        dealings: impl Iterator<Item = &'a LoggedDealing>,
+    ) -> Result<KeyResult, String> {
         let dealings = dealings.map(|dealt| (dealt.dealer, &dealt.signed.payload().commitment));
         let Some(old) = &self.old else {
             let commitments: Vec<&DealingCommitment> = dealings.map(|(_, commitment)| commitment).collect();
             let commitment = sum_of_commitments(&commitments).map_err(|error| error.to_string())?;
             let genesis = self.proposal.genesis(commitment).map_err(|error| error.to_string())?;
-            return Ok(Made::Genesis(Box::new(genesis)));
+            return Ok(KeyResult::Genesis(Box::new(genesis)));
         };
         let dealings: Vec<_> =
             dealings.filter_map(|(dealer, commitment)| Some((old.index(dealer)?, commitment))).collect();
         let before = &old.view.constitution().commitment;
         let commitment = reshared_commitment(before, &dealings).map_err(|error| error.to_string())?;
         let message = ready(&old.view, old.change, &commitment);
-        Ok(Made::Shares(commitment, message))
+        Ok(KeyResult::Shares(commitment, message))
     }
 
     /// The share of the member whose rows of these dealers' dealings these are.
@@ -234,7 +242,7 @@ pub(super) fn ready(view: &View, change: Digest, commitment: &Commitment) -> Mes
     Message::Ready { cluster: view.cluster(), change, commitment: Digest::of(&commitment.to_bytes()) }
 }
 
-impl Made {
+impl KeyResult {
     /// What a share signs to show that it works.
     pub(super) fn message(&self) -> Message {
         match self {

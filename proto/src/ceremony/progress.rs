@@ -1,4 +1,4 @@
-//! What people are told: how far a ceremony is, for whom it waits, and who did what.
+//! A ceremony's progress for operators: its step, whom it waits for, and who misbehaved.
 
 use core::fmt;
 
@@ -40,7 +40,7 @@ impl fmt::Display for Step {
 
 /// Something that a member has yet to say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Awaited {
+pub struct AwaitedMessage {
     /// The index of the member.
     pub member: u16,
     /// What is awaited.
@@ -49,7 +49,7 @@ pub struct Awaited {
 
 /// Why an attempt can't finish any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Dead {
+pub enum AttemptFailure {
     /// Too many dealings are out.
     Dealings {
         /// f + 1, and 2 where there are two members. In a resharing as many as old shares make a token.
@@ -70,23 +70,23 @@ pub enum Dead {
     Key(String),
 }
 
-impl fmt::Display for Dead {
+impl fmt::Display for AttemptFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Dealings { needed, left } => {
-                write!(f, "{left} dealings are left that can qualify, and it takes {needed}")
+                write!(f, "only {left} DKG dealings can still qualify, and {needed} are required")
             }
             Self::Members { kind, needed, left } => {
-                write!(f, "at most {left} members can give their {kind}, and it takes {needed}")
+                write!(f, "at most {left} members can send their {kind}, and {needed} are required")
             }
-            Self::Key(why) => write!(f, "the dealings make no key: {why}"),
+            Self::Key(why) => write!(f, "the DKG dealings do not yield a key: {why}"),
         }
     }
 }
 
 /// What a member did that no honest member does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Misdeed {
+pub struct Misbehavior {
     /// In which attempt.
     pub attempt: u32,
     /// The index of the member.
@@ -133,8 +133,8 @@ pub enum Offence {
         /// The message.
         proof: Vec<u8>,
     },
-    /// It speaks of other dealings, another set or another genesis than this log gives. Either it lies, or its log is another:
-    /// so this names it, and convicts nobody.
+    /// It speaks of other dealings, another set or another genesis than this log gives. Either it lies, or its log is
+    /// another: so this names it, and convicts nobody.
     OtherLog {
         /// What it said.
         kind: Kind,
@@ -158,12 +158,14 @@ impl fmt::Display for Offence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Equivocation { kind, .. } => write!(f, "signed two contradicting messages: {kind}"),
-            Self::WrongRow { .. } => f.write_str("opened a row that does not fit its own commitment"),
+            Self::WrongRow { .. } => {
+                f.write_str("opened a row that does not fit its own commitment (an invalid DKG share)")
+            }
             Self::WrongShare { .. } => f.write_str("gave a share of the genesis token that is none"),
             Self::WrongConstant { .. } => f.write_str("dealt something else than its share of the key"),
             Self::WrongNewShare { .. } => f.write_str("gave a proof of its new share that is none"),
             Self::OtherLog { kind, expected, found, .. } => {
-                write!(f, "gave a {kind} about {found}, where this log has {expected}")
+                write!(f, "sent a {kind} about {found}, where this log has {expected}")
             }
         }
     }
@@ -187,14 +189,15 @@ pub struct Progress {
     pub attempt: u32,
     /// How far it is.
     pub step: Step,
-    /// How many more members have to say what the step is about. Openings are not counted: a step may wait for these alone.
+    /// How many more members have to say what the step is about. Openings are not counted: a step may wait for these
+    /// alone.
     pub missing: usize,
     /// Who has yet to say what. Not all of them need to, if more take part than `q + f`.
-    pub awaited: Vec<Awaited>,
+    pub awaited: Vec<AwaitedMessage>,
     /// Why the attempt can't finish any more, if that is so. Then an operator may let another one begin.
-    pub dead: Option<Dead>,
+    pub dead: Option<AttemptFailure>,
     /// All misdeeds so far, those of older attempts too.
-    pub misdeeds: Vec<Misdeed>,
+    pub misdeeds: Vec<Misbehavior>,
     /// All complaints of this attempt.
     pub complaints: Vec<Complaint>,
 }

@@ -1,42 +1,45 @@
-//! Resharing: how the members after a change get shares of the key that there is, so that nobody ever holds it.
+//! Resharing: how the members after a change get shares of the existing key, so that nobody ever holds it.
 //!
 //! # Specification
 //!
-//! A [key ceremony](super) about an approved [change](crate::change), with the same messages, rules and guarantees. What is
-//! different:
+//! A [key ceremony](super) about an approved [change](crate::change), with the same messages, rules and guarantees.
+//! What is different:
 //!
-//! - Members are those after the change; `n`, `f` and `q` are theirs, but for the dealings. Operators of the old view let an
-//!   attempt begin, or where it has none, its members. At least `q` participants (the old `q`) were members before.
+//! - Members are those after the change; `n`, `f` and `q` are theirs, but for the dealings. Operators of the old view
+//!   start an attempt, or where it has none, its members. At least `q` participants (the old `q`) were members before.
 //! - Those deal their old shares: each draws a polynomial whose constant is its share. Whoever deals anything else is
 //!   convicted by the dealing alone, since the old commitment has its public key.
-//! - Who has lost its share deals the number 1. All see that this is no share: it convicts nobody, and does not count.
-//! - `q + f` dealings are awaited (the old numbers), or all if there can't be so many: so enough are left if `f` are wrong.
-//! - Of the dealings of which all reporters have their rows, the first `q` make the new shares: [`crate::threshold`] says how.
+//! - A member that has lost its share deals the number 1. All see that this is no share: it convicts nobody, and does
+//!   not count.
+//! - `q + f` dealings are awaited (the old numbers), or all if there can't be so many: so enough are left if `f` are
+//!   wrong.
+//! - Of the dealings of which all reporters have their rows, the first `q` make the new shares: [`crate::threshold`]
+//!   says how.
 //! - A new share signs [`threshold::Message::Ready`] and nothing else. `q + f` such proofs (the new numbers) and the
 //!   commitment are what comes out of it: [`NewShares`].
 //!
 //! # Relies on
 //!
-//! - Whoever finds what an old member keeps here, with the log, has its old share and its new one. So both are destroyed
-//!   together, once the new view is in force.
-//! - What a member keeps of a change for which it has given its proof stays on its disk until a view of that epoch is in
-//!   force, also if another change was begun meanwhile: each may still become the view.
+//! - Whoever finds what an old member keeps here, with the log, has its old share and its new one. So both are
+//!   destroyed together, once the new view is in force.
+//! - What a member keeps of a change for which it has given its proof stays on its disk until a view of that epoch is
+//!   in force, also if another change was begun meanwhile: each may still become the view.
 //!
 //! # Guarantees
 //!
 //! - The new shares are of the old key, and any `q` of them make its tokens; old and new ones together make none (tests
 //!   `changes_give_new_shares_of_the_old_key`, `old_and_new_shares_never_combine`).
-//! - No new share can be had before the view has its token for which it was made ([`Kept::new_share`]; test
+//! - No new share is available before the view for which it was made has its token ([`MemberSecrets::new_share`]; test
 //!   `a_new_share_stays_locked_until_its_view_begins`).
-//! - One lost share in a cluster that stands a fault stops nothing (test `who_lost_its_share_gets_a_new_one`).
+//! - One lost share in a cluster that tolerates a fault stops nothing (test `who_lost_its_share_gets_a_new_one`).
 
 use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
 
-use super::attempt::Dealt;
-use super::plan::{Constant, Made, Plan, ready};
+use super::attempt::LoggedDealing;
+use super::plan::{DealtSecret, KeyResult, Plan, ready};
 use super::transcript::{self, Error};
-use super::{Action, Begin, Ceremony, Kept, Lost, Message, Progress, Refusal};
+use super::{Action, Begin, Ceremony, MemberError, MemberSecrets, Message, Progress, Refusal};
 use crate::cbor::{self, Reader, Writer};
 use crate::change::{self, ApprovedChange, Change};
 use crate::quorum::Quorum;
@@ -62,7 +65,8 @@ impl Resharing {
         Ok(Self(Ceremony::of(Plan::shares(change, trust)?)))
     }
 
-    /// The begin of the next attempt with these participants, by their indices after the change, to be signed by an operator.
+    /// The begin of the next attempt with these participants, by their indices after the change, to be signed by an
+    /// operator.
     pub fn begin(&self, participants: Vec<u16>) -> Begin {
         self.0.begin(participants)
     }
@@ -76,19 +80,19 @@ impl Resharing {
         self.0.apply(message)
     }
 
-    /// What the member with this identity has to do now, as [`Ceremony::next`] has it. `share` is its share of the key in the
-    /// view that ends; none if it is a new member or has lost it.
+    /// What the member with this identity has to do now, as [`Ceremony::next`] has it. `share` is its share of the key
+    /// in the view that ends; none if it is a new member or has lost it.
     ///
     /// # Errors
     ///
-    /// [`Lost`]: the member can't go on in this attempt, and says nothing more in it.
+    /// [`MemberError`]: the member can't continue in this attempt, and says nothing more in it.
     pub fn next<R: RngCore + CryptoRng>(
         &self,
         identity: &SigningKey,
         share: Option<&KeyShare>,
-        kept: Option<&Kept>,
+        kept: Option<&MemberSecrets>,
         rng: &mut R,
-    ) -> Result<Vec<Action>, Lost> {
+    ) -> Result<Vec<Action>, MemberError> {
         self.0.turn(identity, share, kept, rng)
     }
 
@@ -102,12 +106,12 @@ impl Resharing {
         self.0.progress()
     }
 
-    /// The indices of those that have said in this attempt that their old share is lost: where too few are left that deal
-    /// theirs, that is why.
+    /// The indices of those that have said in this attempt that their old share is lost: where too few are left that
+    /// deal theirs, that is why.
     pub fn without_share(&self) -> Vec<u16> {
         let dealings = self.0.attempt().map_or(&[][..], |attempt| &attempt.dealings);
-        let lost = |dealt: &&Dealt| {
-            self.0.plan.constant(dealt.dealer, &dealt.signed.payload().commitment) == Constant::Lost
+        let lost = |dealt: &&LoggedDealing| {
+            self.0.plan.constant(dealt.dealer, &dealt.signed.payload().commitment) == DealtSecret::Lost
         };
         dealings.iter().filter(lost).map(|dealt| dealt.dealer).collect()
     }
@@ -115,7 +119,7 @@ impl Resharing {
     /// The new shares, once `q + f` members have shown that theirs work.
     pub fn outcome(&self) -> Option<NewShares> {
         let attempt = self.0.attempt().filter(|attempt| attempt.token.is_some())?;
-        let Ok(Made::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
+        let Ok(KeyResult::Shares(commitment, _)) = attempt.made.as_ref()? else { return None };
         Some(NewShares { commitment: commitment.clone(), proofs: attempt.working().collect() })
     }
 }
@@ -158,7 +162,10 @@ pub enum NewSharesError {
         found: u16,
     },
     /// Too few have shown that their shares work.
-    #[error("{found} members have shown that their new shares work, and it takes {expected}")]
+    #[error(
+        "{found} members have shown that their new shares work, and it takes {expected} to finish the \
+             resharing"
+    )]
     TooFew {
         /// q + f.
         expected: usize,
@@ -195,7 +202,7 @@ impl NewShares {
         writer.finish()
     }
 
-    /// Parses the one encoding. Whether they are for a change is for [`NewShares::check`] to say.
+    /// Parses the canonical encoding. Whether they are for a change is for [`NewShares::check`] to say.
     pub fn parse(bytes: &[u8]) -> Result<Self, NewSharesError> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;
@@ -229,7 +236,7 @@ impl NewShares {
     ///
     /// # Errors
     ///
-    /// If the key is another one, or a proof does not hold.
+    /// If the key is another one, or a proof does not verify.
     pub fn check(&self, change: &Change, trust: &Trust) -> Result<(), NewSharesError> {
         let view = change.check(trust)?;
         let (expected, found) = (trust.public_key(), self.commitment.public_key());

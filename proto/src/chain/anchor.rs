@@ -1,26 +1,26 @@
-//! Trust anchors: the authorities whose word counts.
+//! Trust anchors: the CAs that a cluster trusts.
 
 use core::fmt;
 use std::sync::OnceLock;
 
 use super::certificate::{Certificate, Role};
 use super::fields::Fields;
-use super::{Error, Key, first, signature};
+use super::{Error, Key, level1, signature};
 use crate::ids::Timestamp;
 use crate::level::Level;
 
-/// The certificate of an authority that is trusted because a view names it.
+/// The certificate of a CA that is trusted because a view names it.
 ///
 /// It is a CA's, with keyCertSign if it has KeyUsage and emailProtection if it has ExtendedKeyUsage, and its key is one
-/// that can sign certificates here. If it names itself as its issuer, it signed itself; an authority that another one
-/// issued may be an anchor too.
+/// that can sign certificates here. If it names itself as its issuer, it signed itself; a CA that another one issued
+/// may be an anchor too.
 #[derive(Clone)]
 pub struct Anchor {
     der: Vec<u8>,
     subject: String,
     certificate: Certificate,
     /// What the first level reads of it, once somebody has asked.
-    first: OnceLock<Option<first::Anchor>>,
+    first: OnceLock<Option<level1::Anchor>>,
 }
 
 impl Anchor {
@@ -45,7 +45,7 @@ impl Anchor {
         &self.der
     }
 
-    /// The authority's name (RFC 4514).
+    /// The CA's name (RFC 4514).
     pub fn subject(&self) -> &str {
         &self.subject
     }
@@ -83,15 +83,15 @@ impl Anchor {
     }
 
     /// What the first level reads of it, if it takes it.
-    pub(super) fn first(&self) -> Option<&first::Anchor> {
+    pub(super) fn first(&self) -> Option<&level1::Anchor> {
         let read = || {
             self.certificate.check_role(Level::FIRST, 0, Role::Issuer).ok()?;
-            first::Anchor::parse(&self.der).ok()
+            level1::Anchor::parse(&self.der).ok()
         };
         self.first.get_or_init(read).as_ref()
     }
 
-    /// That it is valid at `at`, and allows so many authorities between itself and a signer.
+    /// That it is valid at `at`, and allows so many CAs between itself and a signer.
     pub(super) fn check(&self, between: usize, at: Timestamp) -> Result<(), Error> {
         let anchor = || self.subject.clone();
         match self.certificate.check_time(0, at) {

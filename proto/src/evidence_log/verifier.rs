@@ -2,31 +2,33 @@
 //!
 //! # Specification
 //!
-//! | what | holds if |
+//! | what | is valid if |
 //! |---|---|
 //! | order | sequences follow one another, times never go back, a leaf of round 1 has its entry's time |
 //! | tree | the leaves make the size and root that each entry says (RFC 9162) |
 //! | votes | each is a member's, of the epoch's view, signed, on this entry, for just the leaves that it is said to be for |
-//! | statements | NRO and evidence are those that the leaf names, and hold at its time, as for a judge; Released was recorded before the deadline, Expired not before deadline and grace. They are missing only where the view lets them be dropped, and by now |
+//! | statements | NRO and evidence are those that the leaf names, and are valid at its time, as for a judge; Released was recorded before the deadline, Expired not before deadline and grace. They are missing only where the view lets them be dropped, and by now |
 //! | acknowledgements | each is a member's, signed, of this leaf |
 //! | token | it is the cluster's, for this exchange and verdict |
 //! | once | an exchange has one leaf in each round, rounds follow one another, and it has tokens for one verdict at most |
 //!
-//! A leaf without a certificate, a token or both is no fault: a node that took a snapshot has no votes of before, and a token is
-//! made when somebody asks for it. They are counted, and so are those for which nothing signed speaks at all. A vote of a member whose log has another root is no fault of this log,
-//! and is noted.
+//! A leaf without a quorum certificate, a token or both is no fault: a server that took a snapshot has no earlier
+//! votes, and a token is made when somebody asks for it. They are counted, and so are those that no signature supports
+//! at all. A vote of a member whose log has another root is no fault of this log, and is noted.
 //!
 //! # Guarantees
 //!
-//! Any change of any field of any record is found, unless what it says is true as well (`tests/promises/evidence_log.rs`:
-//! `no_changed_field_passes`). Memory: 48 bytes for each leaf, to see that no exchange is decided twice, unless the
-//! caller takes them away ([`Verifier::take_seen`]); and a bounded number of findings.
+//! Any change of any field of any record is found, unless what it says is true as well
+//! (`tests/promises/evidence_log.rs`: `no_changed_field_passes`). Memory: 48 bytes for each leaf, to see that no
+//! exchange is decided twice, unless the caller takes them away ([`Verifier::take_seen`]); and a bounded number of
+//! findings.
 
 use std::collections::HashMap;
 
-use super::once::Seen;
+use super::uniqueness::LeafSummary;
 use super::{
-    Check, Counts, End, Entry, Findings, Header, Kept, Mark, Record, Refused, Tokens, Verified, Vouched,
+    Check, Counts, End, Entry, Findings, Header, InvalidToken, LeafRecord, Location, Record, SignedRoot,
+    Tokens, Verified,
 };
 use crate::cose::{Payload, Signed};
 use crate::evidence;
@@ -53,9 +55,9 @@ pub struct Verifier<'t> {
     log: usize,
     pub(super) verified: Verified,
     entry: Option<Open>,
-    pub(super) seen: Vec<Seen>,
+    pub(super) seen: Vec<LeafSummary>,
     /// The last time at which statements are said to have been dropped, and whose.
-    dropped: Option<(Timestamp, Mark)>,
+    dropped: Option<(Timestamp, Location)>,
 }
 
 impl<'t> Verifier<'t> {
@@ -72,17 +74,19 @@ impl<'t> Verifier<'t> {
         let view = trust.view_of(header.epoch).ok_or_else(|| {
             let newest = trust.view().epoch();
             format!(
-                "it is of epoch {}, and the trust file knows views up to epoch {newest}: get the newest trust file \
-                 with `fairpostctl change fetch`, or from an operator",
+                "the log is from epoch {}, and the trust file knows views up to epoch {newest}: get the newest \
+                 trust file with `fairpostctl change fetch`, or from an operator",
                 header.epoch
             )
         })?;
         let (expected, found) = (view.digest(), header.view);
         if expected != found {
-            return Err(format!("it is of view {found}, and the trusted one of that epoch is {expected}"));
+            return Err(format!(
+                "the log is from view {found}, and the trusted one of that epoch is {expected}"
+            ));
         }
         if view.member_by_name(&header.node).is_none() {
-            return Err(format!("it is of node {:?}, and the view has no such member", header.node));
+            return Err(format!("the log is from server {:?}, and the view has no such member", header.node));
         }
         let verified = Verified {
             log: header.log.clone(),
@@ -135,39 +139,39 @@ impl<'t> Verifier<'t> {
     }
 
     /// Takes the news that a token is wrong.
-    pub fn refuse(&mut self, refused: &Refused) {
-        let Refused { index, exchange, verdict, .. } = *refused;
+    pub fn refuse(&mut self, refused: &InvalidToken) {
+        let InvalidToken { index, exchange, verdict, .. } = *refused;
         if let Some(seen) = self.seen_at(index) {
             seen.token = false;
         }
-        let mark = Mark { sequence: None, index: Some(index), exchange: Some(exchange) };
-        let problem = format!("expected the cluster's token for {verdict}, found one that is not");
+        let mark = Location { sequence: None, index: Some(index), exchange: Some(exchange) };
+        let problem = format!("expected the cluster's token for {verdict}, found one that does not verify");
         self.verified.findings.add(Check::Token, mark, problem);
     }
 
-    fn seen_at(&mut self, index: u64) -> Option<&mut Seen> {
+    fn seen_at(&mut self, index: u64) -> Option<&mut LeafSummary> {
         let place = index.checked_sub(self.seen.first()?.index)?;
         self.seen.get_mut(usize::try_from(place).ok()?)
     }
 
-    pub(super) fn wrong(&mut self, check: Check, mark: Mark, problem: String) {
+    pub(super) fn wrong(&mut self, check: Check, mark: Location, problem: String) {
         self.verified.findings.add(check, mark, problem);
     }
 
     fn entry(&mut self, entry: Entry) {
-        let mark = Mark { sequence: Some(entry.sequence), ..Mark::default() };
+        let mark = Location { sequence: Some(entry.sequence), ..Location::default() };
         let (expected, found) = (self.verified.sequence.saturating_add(1), entry.sequence);
         if expected != found {
             self.wrong(Check::Order, mark, format!("expected entry {expected}, found entry {found}"));
         }
         let (last, time) = (self.verified.time, entry.time);
         if time < last {
-            let problem = format!("expected a time from {last} on, the last entry's, found {time}");
+            let problem = format!("expected a time no earlier than the last entry's, {last}, found {time}");
             self.wrong(Check::Order, mark, problem);
         }
         let mut hashes = Vec::with_capacity(entry.leaves.len());
         for (leaf, index) in entry.leaves.iter().zip(self.verified.log.size()..) {
-            let mark = Mark { index: Some(index), exchange: Some(leaf.exchange), ..mark };
+            let mark = Location { index: Some(index), exchange: Some(leaf.exchange), ..mark };
             if leaf.round == Round::FIRST && leaf.time != time {
                 let problem = format!("expected the entry's time {time}, found {}", leaf.time);
                 self.wrong(Check::Order, mark, problem);
@@ -189,7 +193,7 @@ impl<'t> Verifier<'t> {
         self.verified.counts.leaves += entry.leaves.len() as u64;
         let certified = self.votes(&entry, &hashes, mark);
         let first = size.saturating_sub(entry.leaves.len() as u64);
-        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| Seen {
+        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| LeafSummary {
             exchange: leaf.exchange,
             index: first.saturating_add(place as u64),
             round: leaf.round,
@@ -203,7 +207,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// Counts the votes on an entry; says which of its leaves a quorum voted for.
-    fn votes(&mut self, entry: &Entry, hashes: &[Digest], mark: Mark) -> Vec<bool> {
+    fn votes(&mut self, entry: &Entry, hashes: &[Digest], mark: Location) -> Vec<bool> {
         let log = (self.verified.log.size(), self.verified.log.root());
         let (mut for_each, mut same) = (vec![0_usize; hashes.len()], 0);
         // Most members vote for the same leaves.
@@ -250,7 +254,7 @@ impl<'t> Verifier<'t> {
         let q = self.view.quorum().q();
         if same >= q {
             let (sequence, (size, root)) = (entry.sequence, log);
-            self.verified.vouched = Some(Vouched { sequence, size, root, members: same });
+            self.verified.vouched = Some(SignedRoot { sequence, size, root, members: same });
         }
         let certified: Vec<bool> = for_each.into_iter().map(|count| count >= q).collect();
         self.verified.counts.certified += certified.iter().filter(|certified| **certified).count() as u64;
@@ -270,12 +274,12 @@ impl<'t> Verifier<'t> {
         }
         let view = self.trust.view_of(epoch).ok_or_else(|| format!("no view has epoch {epoch}"))?;
         let (_, member) =
-            view.member_by_key(signer).ok_or_else(|| format!("it is no member in epoch {epoch}"))?;
+            view.member_by_key(signer).ok_or_else(|| format!("it is not a member in epoch {epoch}"))?;
         signed.verify(&member.identity).map_err(|error| error.to_string())?;
         Ok(member.name.clone())
     }
 
-    fn kept(&mut self, kept: &Kept, tokens: &mut Tokens) {
+    fn kept(&mut self, kept: &LeafRecord, tokens: &mut Tokens) {
         // A reader lets none through without its entry.
         let Some(open) = &mut self.entry else { return };
         let (sequence, place) = (open.entry.sequence, open.place);
@@ -286,9 +290,9 @@ impl<'t> Verifier<'t> {
         open.place += 1;
         let first = self.verified.log.size().saturating_sub(open.hashes.len() as u64);
         let index = first.saturating_add(place as u64);
-        let mark = Mark { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
+        let mark = Location { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
         if kept.index != index {
-            let problem = format!("expected what is kept of leaf {index}, found leaf {}", kept.index);
+            let problem = format!("expected the record of leaf {index}, found leaf {}", kept.index);
             self.wrong(Check::Order, mark, problem);
         }
         if leaf.round > Round::FIRST {
@@ -319,15 +323,15 @@ impl<'t> Verifier<'t> {
     }
 
     /// Whether what persons signed is what the leaf rests on.
-    fn statements(&mut self, leaf: &Leaf, kept: &Kept) -> Result<(), String> {
+    fn statements(&mut self, leaf: &Leaf, kept: &LeafRecord) -> Result<(), String> {
         let Some(nro) = &kept.nro else {
             self.verified.counts.dropped += 1;
             let due = leaf.time.plus(self.view.parameters().retention);
             return match kept.dropped {
                 Some(when) if when >= due => Ok(()),
-                found => {
-                    Err(format!("expected them to be kept until {due}, found them dropped at {found:?}"))
-                }
+                found => Err(format!(
+                    "the signed statements must be kept until {due}, but were dropped at {found:?}"
+                )),
             };
         };
         self.verified.counts.nros += 1;
@@ -368,20 +372,21 @@ impl<'t> Verifier<'t> {
                 "expected entry {sequence}, size {size} and root {root}, found entry {}, size {} and root {}",
                 end.sequence, end.log_size, end.log_root
             );
-            self.wrong(Check::End, Mark::default(), problem);
+            self.wrong(Check::End, Location::default(), problem);
         }
         let header = &self.verified.header;
         if (header.until, header.size) != (sequence, size) {
             let problem = format!(
-                "the header says that it goes to entry {} and size {}, found the end at entry {sequence} and size {size}",
+                "the header says that it goes to entry {} and size {}, but found the end at entry {sequence} and \
+                 size {size}",
                 header.until, header.size
             );
-            self.wrong(Check::End, Mark::default(), problem);
+            self.wrong(Check::End, Location::default(), problem);
         }
     }
 
-    /// Says that nothing more comes, and that all tokens were verified. `now` is the time of whoever verifies: the log's maker could
-    /// say that statements were dropped at any other.
+    /// Says that nothing more comes, and that all tokens were verified. `now` is the time of whoever verifies: the
+    /// log's maker could say that statements were dropped at any other.
     pub fn finish(mut self, now: Timestamp) -> Verified {
         let seen = self.take_seen();
         self.check_once(seen);
@@ -389,7 +394,8 @@ impl<'t> Verifier<'t> {
             && when > now.plus(self.view.parameters().skew)
         {
             let problem = format!(
-                "expected them to be kept still, found them dropped at {when}, and it is only {now} by this machine's clock"
+                "the signed statements are said to be dropped at {when}, which is in the future: this machine's \
+                 clock says {now}"
             );
             self.wrong(Check::Statements, mark, problem);
         }

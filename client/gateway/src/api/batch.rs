@@ -11,9 +11,9 @@ use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
-use super::hand_in::{from_fields, idempotency_key, json_limit, refused};
+use super::idempotency::{ApiResponse, RequestSeed, once};
 use super::problem::Problem;
-use super::repeats::{Answer, Attempt, once};
+use super::submit::{from_fields, idempotency_key, json_limit, refused};
 use super::{Shared, body};
 use crate::certify::{self, Original};
 use crate::model::{Key, MailObject, is_same};
@@ -29,12 +29,13 @@ pub(super) struct Batch {
 
 /// Send one mail to several recipients
 ///
-/// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of his own, which names
+/// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of their own, which names
 /// none of the others. If one would be refused, none is sent.
 #[utoipa::path(post, path = "/v1/batches", operation_id = "send_batch", tag = "Mails",
-    params(("Idempotency-Key" = Option<String>, Header, description = "The same key and request give the first answer again for 24 hours. After a 5xx, they send only the mails that are missing.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
+    params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \
+        returns the first response for 24 hours. After a 5xx, a retry sends only the mails that are missing.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
     request_body = Object,
-    responses((status = 201, description = "All are sealed and stored.", body = Batch)))]
+    responses((status = 201, description = "All mails are sealed and stored.", body = Batch)))]
 pub(super) async fn send(
     State(api): State<Shared>,
     Extension(key): Extension<Key>,
@@ -73,7 +74,7 @@ pub(super) async fn send(
                 &Box::pin(certify::certify(&api.gateway, original)).await.map_err(refused)?,
             ));
         }
-        Answer::new(StatusCode::CREATED, None, &Batch { mails })
+        ApiResponse::new(StatusCode::CREATED, None, &Batch { mails })
     };
     once(&api.gateway, &key.owner, &headers, &received.digest, work).await
 }
@@ -84,7 +85,7 @@ async fn original(
     key: &Key,
     fields: &Value,
     index: usize,
-    mut attempt: Attempt,
+    mut attempt: RequestSeed,
 ) -> Result<Original, Problem> {
     let mut fields = fields.clone();
     if let Some(to) = fields.get_mut("to") {

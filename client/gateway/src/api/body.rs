@@ -1,4 +1,4 @@
-//! What comes with a request, whole and within its limit.
+//! Reads a request's body completely, within its size limit.
 
 use std::io::{Read as _, Seek as _, Write as _};
 
@@ -21,7 +21,7 @@ const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 const SMALL: u64 = 64 * 1024;
 
 /// A request's body, on disk.
-pub(super) struct Received {
+pub(super) struct SpooledBody {
     /// The body, to be read from its start.
     pub(super) spool: Spool,
     /// What is the same when the same request comes again.
@@ -40,10 +40,9 @@ pub(super) async fn receive(
     uri: &Uri,
     body: Body,
     limit: u64,
-) -> Result<Received, Problem> {
+) -> Result<SpooledBody, Problem> {
     let too_large = || {
-        let detail =
-            format!("At most {limit} bytes are taken. Leave out attachments, or send a link to them.");
+        let detail = format!("The limit is {limit} bytes. Leave out attachments, or send a link to them.");
         Problem::new(Code::TooLarge, detail)
     };
     let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
@@ -56,8 +55,12 @@ pub(super) async fn receive(
     let mut spool = Spool::new().map_err(Problem::internal)?;
     let (mut stream, mut length) = (body.into_data_stream(), 0_u64);
     while let Some(chunk) = stream.next().await {
-        let broken =
-            |_| Problem::new(Code::InvalidRequest, "The connection ended within the request: send it again.");
+        let broken = |_| {
+            Problem::new(
+                Code::InvalidRequest,
+                "The connection closed in the middle of the request. Send it again.",
+            )
+        };
         let chunk = chunk.map_err(broken)?;
         length += chunk.len() as u64;
         if length > limit {
@@ -67,7 +70,7 @@ pub(super) async fn receive(
         spool.write_all(&chunk).map_err(Problem::internal)?;
     }
     spool.rewind().map_err(Problem::internal)?;
-    Ok(Received { spool, digest: hex::encode(digest.finalize()) })
+    Ok(SpooledBody { spool, digest: hex::encode(digest.finalize()) })
 }
 
 /// Takes a small JSON object.
@@ -122,12 +125,13 @@ fn named(error: serde_path_to_error::Error<serde_json::Error>) -> Problem {
         .join(".");
     let mut problem = unreadable(error.inner());
     if field == "to" && text.starts_with("invalid type: sequence") {
-        problem.detail = "`to` is one address here. `POST /v1/batches` takes a list.".to_owned();
+        problem.detail = "`to` must be a single address here. Use `POST /v1/batches` for a list.".to_owned();
     }
     Problem { field: Some(field).filter(|field| !field.is_empty() && error.inner().is_data()), ..problem }
 }
 
 fn unreadable(error: &serde_json::Error) -> Problem {
-    let detail = format!("The JSON can't be read: {error}. /v1/openapi.json has all fields, with examples.");
+    let detail =
+        format!("The JSON can't be parsed: {error}. /v1/openapi.json lists all fields, with examples.");
     Problem::new(Code::InvalidRequest, detail)
 }

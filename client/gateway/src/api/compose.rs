@@ -1,10 +1,10 @@
-//! A mail out of the fields that a program gives.
+//! Composes a MIME message from the fields of a JSON request.
 //!
 //! # Guarantees
 //!
-//! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to the header
-//!   (`line_breaks_add_no_header_lines`).
-//! - The same fields and the same [`Attempt`] make the same bytes (`the_same_request_makes_the_same_mail`).
+//! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to
+//!   the header (`line_breaks_add_no_header_lines`).
+//! - The same fields and the same [`RequestSeed`] make the same bytes (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
 use std::io::{Seek as _, Write as _};
@@ -23,15 +23,14 @@ use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
+use super::idempotency::RequestSeed;
 use super::options::NewFactor;
 use super::problem::Problem;
-use super::repeats::Attempt;
-use crate::certify::{Requested, Waiver};
+use crate::certify::{FactorWaiver, RequestedOptions};
 use crate::model::{Delay, domain};
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
 const LONGEST_TEXT: usize = 900;
-/// The most attachments.
 const MOST_ATTACHMENTS: usize = 100;
 
 /// So many bytes are 76 characters of base64, the longest line (RFC 2045 §6.8).
@@ -49,30 +48,29 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewMail {
-    /// Who sends: an address that the key is for, with a name or without one.
+    /// The sender: an address that the API key is for, with an optional display name.
     #[schema(example = "Anna Muster <anna@example.org>")]
     from: String,
-    /// Who receives: one address, with a name or without one. `POST /v1/batches` takes several.
+    /// The recipient: one address, with an optional display name. `POST /v1/batches` accepts several.
     #[schema(example = "ben@example.net")]
     to: String,
-    /// The subject. The recipient sees it only once he has accepted.
+    /// The subject. The recipient sees it only after accepting.
     #[schema(example = "Notice of termination")]
     subject: String,
     /// The content as plain text.
     #[schema(example = "Dear Ben,\nour contract ends in June.")]
     text: Option<String>,
-    /// The content as HTML. Give `text`, too, for those who read without.
+    /// The content as HTML. Give `text` too, for mail programs that don't show HTML.
     #[schema(example = "<p>Dear Ben,<br>our contract ends in June.</p>")]
     html: Option<String>,
-    /// Files that come with it.
+    /// The attachments.
     #[serde(default)]
     #[schema(example = json!([{"name": "contract.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"}]))]
     attachments: Vec<Attachment>,
-    /// How many days the recipient has to accept; if nothing is said, your provider's default, else three.
+    /// How many days the recipient has to accept. The default is your provider's, or else three.
     #[schema(example = 7)]
     pub(super) days: Option<u32>,
-    /// The language in which the recipient is asked to accept: `en`, `de`, `es`, `fr`, `it`, or one that your provider
-    /// has added.
+    /// The language of the invitation: `en`, `de`, `es`, `fr`, `it`, or one that your provider has added.
     #[schema(example = "de")]
     pub(super) language: Option<String>,
     /// Where replies to the invitation and to the mail go.
@@ -84,30 +82,31 @@ pub(super) struct NewMail {
     /// A second factor.
     #[schema(value_type = NewFactor, required = false)]
     factor: Option<NewFactor>,
-    /// If the mail has a second factor and the recipient a card, which is given up: `card` or `factor`. Else the mail
-    /// is refused.
+    /// What to give up if the mail has a second factor and the recipient has a card (a public key): `card` or `factor`.
+    /// Without this, such a mail is refused.
     #[schema(value_type = Option<String>, example = "card")]
-    waive: Option<Waiver>,
-    /// Whether the sender gets notifications by mail. Without them she gets no opening, unless her domain's are kept.
+    waive: Option<FactorWaiver>,
+    /// Whether the sender gets notifications by mail. Without them the sender gets no opening (the plaintext with its
+    /// salt), unless the provider retains openings for the domain.
     #[schema(example = false)]
     notify: Option<bool>,
     /// Your own reference, by which mails can be listed. The recipient does not see it.
     #[schema(example = "claim-1027")]
     reference: Option<String>,
-    /// Up to 50 keys and values of your own, which come back with the mail and its events.
+    /// Up to 50 keys and values of your own, which are returned with the mail and its events.
     #[serde(default)]
     #[schema(example = json!({"customer": "4711"}))]
     metadata: BTreeMap<String, String>,
 }
 
-/// A file that comes with a mail.
+/// An attachment.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Attachment {
     /// Its name, as the recipient sees it.
     #[schema(example = "contract.pdf")]
     name: String,
-    /// Its media type; `application/octet-stream` if nothing is said.
+    /// Its media type. The default is `application/octet-stream`.
     #[serde(rename = "type")]
     #[schema(example = "application/pdf")]
     media_type: Option<String>,
@@ -123,7 +122,7 @@ struct Mailbox {
 }
 
 /// A mail that can be certified.
-pub(super) struct Composed {
+pub(super) struct ComposedMail {
     pub(super) sender: Address,
     pub(super) recipient: Address,
     pub(super) mail: Spool,
@@ -131,8 +130,8 @@ pub(super) struct Composed {
 
 impl NewMail {
     /// Takes the options out.
-    pub(super) fn requested(&mut self) -> Result<Requested, Problem> {
-        Ok(Requested {
+    pub(super) fn requested(&mut self) -> Result<RequestedOptions, Problem> {
+        Ok(RequestedOptions {
             days: self.days,
             reminders: self.reminders.take(),
             factor: self.factor.take().map(NewFactor::into_factor).transpose()?,
@@ -144,7 +143,7 @@ impl NewMail {
     }
 
     /// Writes the mail.
-    pub(super) fn compose(self, attempt: &Attempt) -> Result<Composed, Problem> {
+    pub(super) fn compose(self, attempt: &RequestSeed) -> Result<ComposedMail, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
         expect_line("subject", &self.subject)?;
         let seed = hex::encode(attempt.seed);
@@ -164,7 +163,7 @@ impl NewMail {
         let mut mail = Spool::new().map_err(Problem::internal)?;
         message.write_to(&mut mail).and_then(|()| mail.flush()).map_err(Problem::internal)?;
         mail.rewind().map_err(Problem::internal)?;
-        Ok(Composed { sender, recipient, mail })
+        Ok(ComposedMail { sender, recipient, mail })
     }
 }
 
@@ -193,7 +192,7 @@ fn body(
 ) -> Result<MimePart<'static>, Problem> {
     if attachments.len() > MOST_ATTACHMENTS {
         let detail = format!(
-            "{} attachments; at most {MOST_ATTACHMENTS} are taken: pack them into one file.",
+            "{} attachments; the limit is {MOST_ATTACHMENTS}: pack them into one archive.",
             attachments.len()
         );
         return Err(Problem::field("attachments", detail));
@@ -231,7 +230,7 @@ impl Attachment {
         }
         let media_type = self.media_type.unwrap_or_else(|| "application/octet-stream".to_owned());
         if !is_media_type(&media_type) {
-            let detail = format!("{media_type:?} is no media type of a file, such as application/pdf.");
+            let detail = format!("{media_type:?} is not a media type for a file, such as application/pdf.");
             return Err(Problem::field(field("type"), detail));
         }
         // A mail in a mail may not be in base64 (RFC 2046 §5.2.1): mail programs know it by its name as well.
@@ -239,7 +238,7 @@ impl Attachment {
         let media_type = if is_mail { "application/octet-stream".to_owned() } else { media_type };
         let bytes = decode(&self.content).map_err(|found| {
             let detail = format!(
-                "This is no base64: {}. Encode the file's bytes, as `base64 FILE` does.",
+                "This is not valid base64: {}. Encode the file's bytes, as `base64 FILE` does.",
                 found.trim_end_matches('.')
             );
             Problem::field(field("content"), detail)
@@ -280,12 +279,11 @@ fn expect_line(field: &str, text: &str) -> Result<(), Problem> {
     if text.len() > LONGEST_TEXT {
         return Err(Problem::field(
             field,
-            format!("It has {} bytes; at most {LONGEST_TEXT} are taken.", text.len()),
+            format!("It has {} bytes; the limit is {LONGEST_TEXT}.", text.len()),
         ));
     }
     if text.chars().any(char::is_control) {
-        let detail =
-            "It has a line break or another control character: take it out. It has to be a single line.";
+        let detail = "It must be a single line: remove the line break or other control character.";
         return Err(Problem::field(field, detail));
     }
     Ok(())

@@ -1,41 +1,42 @@
-//! HTTP for those who send from their own software, and webhooks.
+//! The HTTP API for applications.
 //!
 //! # Specification
 //!
 //! | part | its job |
 //! |---|---|
-//! | `hand_in`, `batch` | takes mails, as fields or whole, for one recipient or several |
-//! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; gives certificates and proofs; counts |
-//! | `webhooks`, `events` | manages the endpoints that hear what becomes of mails; lists and resends that |
+//! | `submit`, `batch` | accepts mails, as JSON fields or complete messages, for one recipient or several |
+//! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; serves delivery certificates and proofs; reports usage |
+//! | `webhooks`, `events` | manages webhook endpoints; lists and resends events |
 //! | [`keys`] | says whose mails a program may send and see |
-//! | `repeats` | does a request once that comes twice |
-//! | `description` | `/v1/openapi.json` |
+//! | `idempotency` | makes retries safe with `Idempotency-Key` |
+//! | `openapi` | `/v1/openapi.json` |
 //!
-//! It speaks plain HTTP: the provider's web server stands in front of it with TLS.
+//! It speaks plain HTTP: the provider's reverse proxy terminates TLS.
 //!
 //! # Guarantees
 //!
-//! - A mail comes in by [`certify`](crate::certify::certify) as one from a mail program does, and once that is answered it is stored.
-//! - A key sees its owner's mails. Of others it does not learn that they are there (`others_mails_are_not_found`).
+//! - A mail goes through [`certify`](crate::certify::certify) like one from a mail program, and is stored before the
+//!   response is sent.
+//! - A key sees its owner's mails. It does not learn that others exist (`others_mails_are_not_found`).
 
 mod batch;
 mod body;
 mod compose;
-mod description;
 mod events;
 mod evidence;
-mod hand_in;
-mod input;
+mod idempotency;
 pub mod keys;
-mod limits;
 mod mails;
+mod openapi;
 mod options;
 mod paging;
 mod problem;
-mod repeats;
+mod rate_limit;
+mod raw_message;
+mod submit;
+mod unexpected_input;
 mod usage;
 mod webhooks;
-mod whole_mail;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -56,9 +57,9 @@ use tracing::Instrument as _;
 
 use crate::Gateway;
 use crate::config::Api as Settings;
-use input::Input;
-use limits::Limits;
 use problem::{Code, Problem};
+use rate_limit::Limits;
+use unexpected_input::Input;
 
 /// So many mails are put together in memory at a time.
 const COMPOSING: usize = 4;
@@ -174,7 +175,7 @@ fn routes() -> Vec<Route> {
     ];
     const FILE: &[Code] = &[NotFound, NotReady];
     vec![
-        Route::new(Method::POST, "/v1/mails", post(hand_in::hand_in), MAIL).with_query().with_body(),
+        Route::new(Method::POST, "/v1/mails", post(submit::hand_in), MAIL).with_query().with_body(),
         Route::new(Method::GET, "/v1/mails", get(mails::list), &[InvalidField]).with_query(),
         Route::new(Method::GET, "/v1/mails/{id}", get(mails::show), &[NotFound]),
         Route::new(
@@ -217,7 +218,7 @@ fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound]),
         Route::new(Method::DELETE, "/v1/webhooks/{id}", delete(webhooks::remove), &[NotFound]),
         Route::open("/v1/problems/{code}", get(problem::explain), &[NotFound]),
-        Route::open("/v1/openapi.json", get(description::openapi), &[]),
+        Route::open("/v1/openapi.json", get(openapi::openapi), &[]),
     ]
 }
 
@@ -242,8 +243,8 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
 }
 
-/// What was begun is finished, though whoever asked has gone: else the next request with the same idempotency key would have to wait.
-/// Each answer has a request id, which stands in all that the request logs.
+/// What was begun is finished, though whoever asked has gone: else the next request with the same idempotency key would
+/// have to wait. Each answer has a request id, which stands in all that the request logs.
 async fn finish(request: Request, next: Next) -> Response {
     let id = format!("req_{}", crate::model::random_id());
     let span = tracing::info_span!("request", id);
@@ -259,12 +260,13 @@ async fn finish(request: Request, next: Next) -> Response {
 }
 
 async fn unknown_path(uri: Uri) -> Problem {
-    let detail = format!("There is nothing at {:?}. /v1/openapi.json lists all that there is.", uri.path());
+    let detail = format!("There is nothing at {:?}. /v1/openapi.json lists all paths.", uri.path());
     Problem::new(Code::NotFound, detail)
 }
 
 async fn unknown_method(method: Method, uri: Uri) -> Problem {
-    let detail = format!("{} does not take {method}. /v1/openapi.json lists what it takes.", uri.path());
+    let detail =
+        format!("{} does not support {method}. /v1/openapi.json lists the supported methods.", uri.path());
     Problem::new(Code::MethodNotAllowed, detail)
 }
 
@@ -272,7 +274,7 @@ async fn unknown_method(method: Method, uri: Uri) -> Problem {
 fn parameters<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     let Query(parameters) = Query::try_from_uri(uri).map_err(|error| {
         let detail =
-            format!("{}. /v1/openapi.json lists what stands behind the ?, with examples.", error.body_text());
+            format!("{}. /v1/openapi.json lists the query parameters, with examples.", error.body_text());
         // The text is "Failed to deserialize query string: FIELD: PROBLEM".
         let field =
             error.body_text().split(": ").nth(1).filter(|field| !field.contains(' ')).map(str::to_owned);

@@ -1,4 +1,4 @@
-//! `limit` and `cursor`, as all lists take them.
+//! Cursor pagination: the `limit` and `cursor` parameters of all lists.
 
 use super::problem::Problem;
 use crate::store::listing::Cursor;
@@ -16,19 +16,19 @@ impl Page {
     pub(super) fn read(limit: Option<u32>, cursor: Option<String>) -> Result<Self, Problem> {
         let limit = limit.unwrap_or(DEFAULT_LIMIT);
         if !(1..=MAX_LIMIT).contains(&limit) {
-            return Err(Problem::field("limit", format!("{limit} is not from 1 to {MAX_LIMIT}.")));
+            return Err(Problem::field("limit", format!("{limit} is not between 1 and {MAX_LIMIT}.")));
         }
         let after = cursor.map(|cursor| {
             let read =
                 cursor.split_once('-').and_then(|(time, id)| Some((time.parse().ok()?, id.to_owned())));
             read.ok_or_else(|| {
-                Problem::field("cursor", "This is no cursor: give `next` of the answer before.")
+                Problem::field("cursor", "This is not a valid cursor: use `next` from the previous response.")
             })
         });
         Ok(Self { limit, after: after.transpose()? })
     }
 
-    /// One more than is shown, which tells whether the list goes on.
+    /// One more than is shown, which tells whether the list continues.
     pub(super) const fn rows(&self) -> u32 {
         self.limit + 1
     }

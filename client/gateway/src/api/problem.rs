@@ -1,6 +1,6 @@
-//! What went wrong, as programs read it: `application/problem+json` (RFC 9457).
+//! Error responses: `application/problem+json` (RFC 9457).
 //!
-//! A program decides by `code`, which stays; a person reads `detail`, which says what is wrong and what to do.
+//! A program branches on `code`, which is stable. A person reads `detail`, which says what is wrong and what to do.
 
 use axum::Json;
 use axum::extract::Path;
@@ -101,28 +101,36 @@ impl Code {
             Self::SenderNotAllowed => {
                 (StatusCode::FORBIDDEN, "sender_not_allowed", "The key is for other senders.")
             }
-            Self::NotFound => (StatusCode::NOT_FOUND, "not_found", "There is nothing here for this key."),
-            Self::NotReady => (StatusCode::NOT_FOUND, "not_ready", "The file is not there yet."),
-            Self::MethodNotAllowed => {
-                (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "This path takes other methods.")
-            }
+            Self::NotFound => (
+                StatusCode::NOT_FOUND,
+                "not_found",
+                "The resource does not exist, or this key may not see it.",
+            ),
+            Self::NotReady => (StatusCode::NOT_FOUND, "not_ready", "The file is not available yet."),
+            Self::MethodNotAllowed => (
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method_not_allowed",
+                "This path does not support the method.",
+            ),
             Self::AlreadyDecided => {
-                (StatusCode::CONFLICT, "already_decided", "The mail has reached its end already.")
+                (StatusCode::CONFLICT, "already_decided", "The mail already has a final verdict.")
             }
-            Self::RequestUnderWay => {
-                (StatusCode::CONFLICT, "request_under_way", "The first such request has no answer yet.")
-            }
+            Self::RequestUnderWay => (
+                StatusCode::CONFLICT,
+                "request_under_way",
+                "A request with the same idempotency key is still in progress.",
+            ),
             Self::TooManyWebhooks => {
-                (StatusCode::CONFLICT, "too_many_webhooks", "There are as many endpoints as there can be.")
+                (StatusCode::CONFLICT, "too_many_webhooks", "The limit of webhook endpoints is reached.")
             }
             Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "The request is too large."),
             Self::UnsupportedMediaType => (
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "unsupported_media_type",
-                "The content type is not read here.",
+                "The content type is not supported.",
             ),
             Self::InvalidField => {
-                (StatusCode::UNPROCESSABLE_ENTITY, "invalid_field", "A field's value can't be used.")
+                (StatusCode::UNPROCESSABLE_ENTITY, "invalid_field", "A field has an invalid value.")
             }
             Self::MailRefused => {
                 (StatusCode::UNPROCESSABLE_ENTITY, "mail_refused", "The mail can't be certified.")
@@ -133,13 +141,15 @@ impl Code {
                 "The idempotency key belongs to another request.",
             ),
             Self::TooManyRequests => {
-                (StatusCode::TOO_MANY_REQUESTS, "too_many_requests", "There were too many requests.")
+                (StatusCode::TOO_MANY_REQUESTS, "too_many_requests", "The rate limit is exceeded.")
             }
-            Self::InternalError => {
-                (StatusCode::INTERNAL_SERVER_ERROR, "internal_error", "The gateway has made a mistake.")
-            }
+            Self::InternalError => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal_error",
+                "An internal error occurred in the gateway.",
+            ),
             Self::Unavailable => {
-                (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The gateway can't do it at the moment.")
+                (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The gateway is temporarily unavailable.")
             }
         }
     }
@@ -148,29 +158,29 @@ impl Code {
 /// What went wrong (RFC 9457).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(super) struct Problem {
-    /// The kind of problem, as an address that explains it.
+    /// The problem type, as a URL that explains it.
     #[serde(rename = "type")]
     #[schema(format = "uri-reference", example = "/v1/problems/not_found")]
     pub(super) kind: String,
-    /// The kind of problem in words; always the same for a code.
-    #[schema(example = "There is nothing here for this key.")]
+    /// A summary of the problem type; always the same for a code.
+    #[schema(example = "The resource does not exist, or this key may not see it.")]
     pub(super) title: String,
-    /// The HTTP status once more.
+    /// The HTTP status code.
     #[schema(example = 404)]
     pub(super) status: u16,
     /// What is wrong this time, and what to do.
     #[schema(
-        example = "There is no mail with the id 5f0c. `GET /v1/mails` lists those that this key may see."
+        example = "There is not a mail with the id 5f0c. `GET /v1/mails` lists those that this key may see."
     )]
     pub(super) detail: String,
-    /// The kind of problem as a word that stays: programs decide by it.
+    /// A stable identifier of the problem type, for programs to branch on.
     #[schema(value_type = String, example = "not_found")]
     pub(super) code: Code,
-    /// The field of the request that is meant, if it is one.
+    /// The request field that the problem is about, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "attachments[0].content")]
     pub(super) field: Option<String>,
-    /// After how many seconds it can be tried again.
+    /// After how many seconds the request can be retried.
     #[serde(skip)]
     pub(super) retry_after: Option<u64>,
 }
@@ -205,8 +215,8 @@ impl Problem {
         tracing::error!(error = format!("{error:#}"), "a request to the HTTP API failed");
         Self::new(
             Code::InternalError,
-            "This is not your program's fault. Try again later, with the same Idempotency-Key; if it lasts, tell \
-             your provider the header Request-Id.",
+            "This is not your program's fault. Try again later, with the same Idempotency-Key; if the error \
+             persists, give your provider the Request-Id header.",
         )
     }
 }
@@ -233,7 +243,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// A kind of problem.
+/// A problem type.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct Kind {
     /// Its code.
@@ -247,15 +257,15 @@ pub(super) struct Kind {
     title: &'static str,
 }
 
-/// Explain a kind of problem
+/// Explain a problem type
 ///
-/// The `type` of each problem leads here.
+/// The `type` of each problem links here.
 #[utoipa::path(get, path = "/v1/problems/{code}", operation_id = "explain_problem", tag = "Description", security(()),
     params(("code" = String, Path, description = "A problem's code.", example = "too_large")),
     responses((status = 200, description = "What the code means.", body = Kind)))]
 pub(super) async fn explain(Path(name): Path<String>) -> Result<Json<Kind>, Problem> {
     let code = Code::ALL.into_iter().find(|code| code.name() == name);
     let code =
-        code.ok_or_else(|| Problem::new(Code::NotFound, format!("{name:?} is no code of a problem.")))?;
+        code.ok_or_else(|| Problem::new(Code::NotFound, format!("{name:?} is not a known problem code.")))?;
     Ok(Json(Kind { code, status: code.status().as_u16(), title: code.title() }))
 }

@@ -1,14 +1,14 @@
-//! The one way in: an original of a customer becomes a sealed mail, stored, with what is left to do.
+//! Certifies a customer's mail: seals it, stores it and queues its tasks. LMTP and the HTTP API share this.
 //!
 //! # Guarantees
 //!
-//! - Nobody signs in another's name: the header says the same sender as the login, and one of this provider's domains.
-//! - What servers have put on the mail, and what it has for its sender alone (`Bcc`), is not in what is sealed. Each recipient's is sealed by
-//!   itself.
-//! - The same mail handed in again is the same mail. What makes it the same is its sender, recipient and content, with the Message-ID in it.
-//!   A mail without one is known by how Postfix received it; one from a program, by the program's own key. So two equal mails that
-//!   somebody meant to send are two.
-//! - When a mail is given back, its sealed part, its opening, its link and its tasks are stored and synced.
+//! - Nobody signs in another's name: the header names the same sender as the login, in one of this provider's domains.
+//! - Header fields that servers have added, and those private to the sender (`Bcc`), are not sealed. Each recipient's
+//!   mail is sealed separately.
+//! - Submission is idempotent. A mail is identified by its sender, recipient and content, including the Message-ID. A
+//!   mail without one is identified by how Postfix received it; one from a program, by the program's own key. So two
+//!   equal mails that somebody meant to send remain two.
+//! - When a mail is returned, its sealed part, its opening, its link and its tasks are stored and synced.
 //! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
 //! - The terms of a mail with a second factor name a one-time key, so no other certificate for the address can sign.
 
@@ -32,8 +32,8 @@ use tokio::task::spawn_blocking;
 use crate::Gateway;
 use crate::files::Content;
 use crate::model::{Delivery, Mail, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
-pub use options::{OptionName, Requested, Waiver};
-use original::Examined;
+pub use options::{FactorWaiver, OptionName, RequestedOptions};
+use original::ValidatedMail;
 pub use refusal::{Refusal, Status};
 
 /// A mail that a customer wants certified, for one recipient.
@@ -48,7 +48,7 @@ pub struct Original<M = Spool> {
     /// The code of the sender's language; none: what the mail says, else that of the configuration.
     pub language: Option<String>,
     /// The options that were given beside the mail.
-    pub requested: Requested,
+    pub requested: RequestedOptions,
     /// What a program calls this mail, to hand it in again without sending it twice. Unique to its customer.
     pub key: Option<String>,
     /// The largest size in bytes; none: `submission.max_bytes`.
@@ -63,7 +63,7 @@ impl<M> Original<M> {
             recipient,
             mail,
             language: None,
-            requested: Requested::default(),
+            requested: RequestedOptions::default(),
             key: None,
             max_bytes: None,
         }
@@ -74,7 +74,8 @@ impl<M> Original<M> {
 ///
 /// # Errors
 ///
-/// A [`Refusal`], with words for its sender. After one that [is temporary](Refusal::is_temporary) the same may be handed in again.
+/// A [`Refusal`], with words for its sender. After one that [is temporary](Refusal::is_temporary) the same may be
+/// submitted again.
 pub async fn certify(gateway: &Gateway, original: Original<impl Into<Content>>) -> Result<Mail, Refusal> {
     let mut examined = examine(gateway, original).await?;
     let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
@@ -95,7 +96,7 @@ pub async fn certify(gateway: &Gateway, original: Original<impl Into<Content>>) 
     store.files().remove(&mail.sealed_file()).await?;
     store.files().remove(&mail.opening_file()).await?;
     let known = store.mail_by_fingerprint(&fingerprint).await.context("the store")?;
-    Ok(known.context("a mail that was there is gone")?)
+    Ok(known.context("the mail was removed from the database in the meantime")?)
 }
 
 /// Whether [`certify`] would refuse this original. Nothing is stored.
@@ -104,7 +105,10 @@ pub(crate) async fn check(gateway: &Gateway, original: Original) -> Result<(), R
     Box::pin(plan(gateway, &mut examined)).await.map(drop)
 }
 
-async fn examine(gateway: &Gateway, original: Original<impl Into<Content>>) -> Result<Examined, Refusal> {
+async fn examine(
+    gateway: &Gateway,
+    original: Original<impl Into<Content>>,
+) -> Result<ValidatedMail, Refusal> {
     let Original { sender, recipient, mail, language, requested, key, max_bytes } = original;
     let original = Original { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
     let (config, texts) = (gateway.config.clone(), gateway.texts.clone());
@@ -119,7 +123,7 @@ struct Plan {
     card: Option<Card>,
 }
 
-async fn plan(gateway: &Gateway, examined: &mut Examined) -> Result<Plan, Refusal> {
+async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, Refusal> {
     let (requested, recipient) = (std::mem::take(&mut examined.requested), &examined.recipient);
     let resolved =
         requested.resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)?;
@@ -131,16 +135,16 @@ async fn plan(gateway: &Gateway, examined: &mut Examined) -> Result<Plan, Refusa
     };
     let needs_factor = options.factor.is_some() || resolved.missing_factor.is_some();
     let card = match resolved.waive {
-        Some(Waiver::Card) if needs_factor => None,
+        Some(FactorWaiver::Card) if needs_factor => None,
         _ => find_card(gateway, recipient).await.context("the recipient's card")?,
     };
     match (&card, resolved.waive, resolved.missing_factor) {
-        (Some(_), Some(Waiver::Factor), _) => options.factor = None,
+        (Some(_), Some(FactorWaiver::Factor), _) => options.factor = None,
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
-                "{recipient} has a key of his own, with which he would accept without the second factor. Set this \
-                 to `card` \
-                 to require the factor on our pages, or to `factor` to seal the mail to his key"
+                "{recipient} has a key of their own, and could accept with it without the second factor. Set this \
+                 to `card` to ignore that key and require the factor on our pages, or to `factor` to drop the \
+                 factor and seal the mail to the key"
             )));
         }
         (None, _, Some(refusal)) => return Err(refusal),
@@ -199,8 +203,12 @@ async fn signer(
 }
 
 /// Seals the mail, and stores its files. Also returns the recipient's identity, if it is for this mail alone.
-async fn seal(gateway: &Gateway, examined: Examined, plan: Plan) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
-    let Examined { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
+async fn seal(
+    gateway: &Gateway,
+    examined: ValidatedMail,
+    plan: Plan,
+) -> Result<(Mail, Option<Vec<u8>>), Refusal> {
+    let ValidatedMail { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
     let cluster = gateway.clusters.choose()?;
     let identity = gateway.customers.identity(&sender).await.context("the sender's identity")?;
     // As it stands in the identity, which may have other capital letters.

@@ -20,7 +20,7 @@ const MAX_METADATA_VALUE_CHARS: usize = 500;
 
 /// What a sender asks for. What is not set comes from the mail's header, else from the configuration.
 #[derive(Debug, Default)]
-pub struct Requested {
+pub struct RequestedOptions {
     /// How many days the recipient has to accept.
     pub days: Option<u32>,
     /// When reminders go out.
@@ -28,7 +28,7 @@ pub struct Requested {
     /// The second factor. An empty passphrase has the gateway choose one.
     pub factor: Option<Factor>,
     /// What gives way if a mail has a second factor and its recipient a card.
-    pub waive: Option<Waiver>,
+    pub waive: Option<FactorWaiver>,
     /// Whether the sender gets notifications by mail.
     pub notify: Option<bool>,
     /// The sender's own reference.
@@ -40,7 +40,7 @@ pub struct Requested {
 /// A recipient's own key and a second factor exclude each other. This one is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Waiver {
+pub enum FactorWaiver {
     /// The mail is sealed to a one-time key, and opens on this gateway's pages.
     Card,
     /// The mail is sealed to the card, without a second factor.
@@ -75,15 +75,15 @@ impl OptionName {
 }
 
 /// What is settled for a mail before its recipient's card is known.
-pub(super) struct Resolved {
+pub(super) struct ResolvedOptions {
     pub(super) lifetime: Span,
-    pub(super) waive: Option<Waiver>,
+    pub(super) waive: Option<FactorWaiver>,
     pub(super) options: MailOptions,
     /// Why the factor that the sender's domain requires can't be had. It counts unless the factor is waived.
     pub(super) missing_factor: Option<Refusal>,
 }
 
-impl Requested {
+impl RequestedOptions {
     /// Adds what the mail's header asks for. A misspelt field is refused: it may have been meant to protect the mail.
     pub(super) fn with_header(mut self, header: &Header) -> Result<Self, Refusal> {
         let (mut seen, mut has_factor) = (Vec::new(), false);
@@ -94,9 +94,9 @@ impl Requested {
             let is_factor = [PASSPHRASE, SMS, OIDC].contains(&name);
             if seen.contains(&name) || (is_factor && has_factor) {
                 return Err(name.refuse(if is_factor {
-                    "a mail has one second factor"
+                    "a mail can have only one second factor"
                 } else {
-                    "it is there twice"
+                    "the option is given twice"
                 }));
             }
             seen.push(name);
@@ -136,8 +136,8 @@ impl Requested {
                     .ok_or("write it as NAME; claim=value; claim=value")?;
                 self.factor.get_or_insert(Factor::Oidc { provider, claims });
             }
-            (WAIVE, "card") => _ = self.waive.get_or_insert(Waiver::Card),
-            (WAIVE, "factor") => _ = self.waive.get_or_insert(Waiver::Factor),
+            (WAIVE, "card") => _ = self.waive.get_or_insert(FactorWaiver::Card),
+            (WAIVE, "factor") => _ = self.waive.get_or_insert(FactorWaiver::Factor),
             (WAIVE, _) => return Err("it must be card or factor".to_owned()),
             (NOTIFY, "yes" | "no") => _ = self.notify.get_or_insert(word == "yes"),
             (NOTIFY, _) => return Err("it must be yes or no".to_owned()),
@@ -153,7 +153,7 @@ impl Requested {
         max_days: u32,
         sender: &Address,
         recipient: &Address,
-    ) -> Result<Resolved, Refusal> {
+    ) -> Result<ResolvedOptions, Refusal> {
         let days = self.days.or_else(|| config.setting(sender, |profile| profile.days));
         if days.is_some_and(|days| !(1..=max_days).contains(&days)) {
             return Err(DAYS.refuse(format!("the recipient can have 1 to {max_days} days to accept")));
@@ -163,8 +163,9 @@ impl Requested {
         let is_in_time = |delay: &Delay| delay.span().millis() < lifetime.millis();
         if self.reminders.as_ref().is_some_and(|own| own.len() > MAX_REMINDERS || !own.iter().all(is_in_time))
         {
-            return Err(REMINDERS
-                .refuse(format!("a mail has at most {MAX_REMINDERS} reminders, all before its deadline")));
+            return Err(REMINDERS.refuse(format!(
+                "a mail can have at most {MAX_REMINDERS} reminders, all before its deadline"
+            )));
         }
         let mut reminders = self
             .reminders
@@ -192,15 +193,14 @@ impl Requested {
         };
         if self.metadata.len() > MAX_METADATA_KEYS || !self.metadata.iter().all(fits) {
             return Err(METADATA.refuse(format!(
-                "it has at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with values \
-                 of at most \
-                 {MAX_METADATA_VALUE_CHARS}"
+                "it may have at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with \
+                 values of at most {MAX_METADATA_VALUE_CHARS}"
             )));
         }
         let (reference, metadata) = (self.reference, self.metadata);
         let options =
             MailOptions { reminders, factor, is_silent, reference, metadata, ..MailOptions::default() };
-        Ok(Resolved { lifetime, waive: self.waive, options, missing_factor })
+        Ok(ResolvedOptions { lifetime, waive: self.waive, options, missing_factor })
     }
 }
 
@@ -228,13 +228,14 @@ fn check_factor(
     let expect = |condition: bool, problem: &str| if condition { Ok(()) } else { Err(name.refuse(problem)) };
     expect(
         config.pickup_url().is_some(),
-        "this provider has no pickup pages, on which a second factor is checked",
+        "a second factor requires pickup pages, and this provider has none",
     )?;
     match factor {
         Factor::Passphrase { passphrase, .. } if passphrase.is_empty() => {
             expect(
                 !is_silent,
-                "a generated passphrase comes by notification, and those are off: give one of your own",
+                "a generated passphrase is sent by notification, and notifications are off: give a passphrase of \
+                 your own",
             )?;
             Ok(Factor::generated_passphrase())
         }
@@ -266,7 +267,7 @@ fn check_factor(
                 .all(|(name, value)| is_line(name, 1, MAX_VALUE_CHARS) && is_line(value, 1, MAX_VALUE_CHARS));
             expect(
                 are_usable && claims.len() <= MAX_CLAIMS,
-                &format!("it has at most {MAX_CLAIMS} claims, each with a value"),
+                &format!("it may have at most {MAX_CLAIMS} claims, each with a value"),
             )?;
             if claims.is_empty() {
                 claims.insert("email".to_owned(), recipient.to_string());

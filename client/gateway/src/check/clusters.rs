@@ -1,4 +1,4 @@
-//! The clusters: reached from here, and of one mind with this machine's clock and with the provider's authorities.
+//! Whether the clusters are reachable, agree with this machine's clock, and trust the provider's CAs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use fairpost::{Trust, trust};
 use tokio::time::timeout;
 
 use super::{Check, Finding, Level};
-use crate::authority::{self, Certified};
 use crate::config::{self, Config};
+use crate::provider_ca::{self, CaRole};
 
-/// A domain that is nobody's (RFC 2606), and that no authority is bound to.
+/// A domain that is nobody's (RFC 2606), and that no CA is bound to.
 const ELSEWHERE: &str = "elsewhere.invalid";
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
@@ -22,14 +22,15 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         let trust = match trust::load(&cluster.trust) {
             Ok(trust) => latest(trust::newest(&config.data, trust), patience).await,
             Err(error) => {
-                let advice = "put the cluster's trust file there: its operators hand it out";
+                let advice =
+                    "install the cluster's trust file at this path: get it from the cluster's operators";
                 checks.push(check.fails(error, advice));
                 continue;
             }
         };
         checks.push(reached(check, cluster, &trust, patience).await);
         checks.extend(
-            authority::all(config)
+            provider_ca::all(config)
                 .map(|(certified, folder)| believes(config, &cluster.name, &trust, certified, folder)),
         );
     }
@@ -45,42 +46,48 @@ async fn latest(trust: Trust, patience: Duration) -> Trust {
 
 async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, patience: Duration) -> Finding {
     match Clock::compare(trust, patience).await {
-        Clock::Right if cluster.weight == 0 => check.ok("it answers, and gets no new mails (weight 0)"),
-        Clock::Right => check.ok("it answers, and this machine's clock is right"),
+        Clock::Right if cluster.weight == 0 => {
+            check.ok("the cluster answers, and gets no new mails (weight 0)")
+        }
+        Clock::Right => check.ok("the cluster answers, and this machine's clock is right"),
         Clock::Unknown => {
             let servers: Vec<&str> =
                 trust.view().members().iter().map(|member| member.address.as_str()).collect();
-            let found = format!("too few of its servers answer: {}", servers.join(", "));
-            let advice = "see whether a firewall is between; its operators know more (`fairpostctl status`)";
+            let found = format!("too few of the cluster's servers answer: {}", servers.join(", "));
+            let advice =
+                "check for a firewall in between, and ask the cluster's operators (`fairpostctl status`)";
             check.fails(found, advice)
         }
         wrong => {
             let level = if wrong.is_refused() { Level::Failure } else { Level::Warning };
-            check.is(level, wrong, "set the clock by NTP: chrony or systemd-timesyncd")
+            check.is(level, wrong, "synchronize the clock with NTP: chrony or systemd-timesyncd")
         }
     }
 }
 
-/// Whether the cluster believes whom an authority certifies: all whom it is for, and no others.
-fn believes(config: &Config, name: &str, trust: &Trust, certified: Certified, folder: &Path) -> Finding {
+/// Whether the cluster trusts whom a CA certifies: all whom it is for, and no others.
+fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folder: &Path) -> Finding {
     let (check, key) = (Check { name: "authority in the cluster's view", subject: name }, certified.key());
-    let at = |domain: &str| authority::is_believed(domain, folder, trust, fairpost::now());
+    let at = |domain: &str| provider_ca::is_believed(domain, folder, trust, fairpost::now());
     let refused = config.customers.iter().find_map(|domain| at(domain).err());
     match (certified, refused, at(ELSEWHERE).is_ok()) {
         (_, Some(error), _) => check.fails(
             format!("{key}: {error:#}"),
-            "only the cluster's authorities count, each for its domains: its operators add one by `fairpostctl authority add`",
+            "the cluster trusts only its own list of CAs, each for its domains: its operators add one with \
+             `fairpostctl authority add`",
         ),
-        (Certified::Customers, None, true) => check.is(
+        (CaRole::Customers, None, true) => check.is(
             Level::Note,
-            format!("it believes {key} for any address, so whoever has its key can write in anybody's name"),
-            "take one that is bound to the customers' domains: `fairpostctl ca init --domain`",
+            format!(
+                "the cluster trusts {key} for any address, so whoever has its key can write in anybody's name"
+            ),
+            "use a CA that is name-constrained to the customers' domains: `fairpostctl ca init --domain`",
         ),
-        (Certified::Recipients, None, false) => check.is(
+        (CaRole::Recipients, None, false) => check.is(
             Level::Warning,
-            format!("{key} is bound to domains: recipients elsewhere can't accept without a card"),
-            "take one that is not bound",
+            format!("{key} is name-constrained: recipients in other domains can't accept without a card"),
+            "use a CA without name constraints",
         ),
-        _ => check.ok(format!("it believes whom {key} certifies")),
+        _ => check.ok(format!("the cluster trusts the certificates that {key} issues")),
     }
 }

@@ -3,20 +3,20 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost_gateway::backup::{self, Copied};
+use fairpost_gateway::backup::{self, BackupSummary};
 use serde::Serialize;
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// Copy database and files into a new directory, consistently, while the gateway runs.
+/// Back up the database and files into a new directory, consistently, while the gateway runs.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway backup --out /var/lib/gateway-backups/monday\n\n\
-    The backup holds no key: keep gateway.key, the CAs and the configuration apart from it. Exits with 2 if a file \
-    that the database names is missing.")]
+                        The backup contains no keys: keep gateway.key, the CAs and the configuration separately. \
+                        Exits with 2 if a file that the database refers to is missing.")]
 pub(super) struct Backup {
     #[command(flatten)]
     config: Configured,
@@ -24,7 +24,7 @@ pub(super) struct Backup {
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 impl Backup {
@@ -34,7 +34,7 @@ impl Backup {
     }
 }
 
-/// Fill an empty database and its files from a backup.
+/// Restore a backup into an empty database and file store.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway restore /var/lib/gateway-backups/monday\n\n\
     Run it as the gateway's user, with all gateways stopped. The backup of one kind of database or file store can be \
@@ -46,7 +46,7 @@ pub(super) struct Restore {
     #[arg(value_name = "DIR")]
     backup: PathBuf,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 impl Restore {
@@ -60,10 +60,10 @@ impl Restore {
 struct Report {
     version: u32,
     #[serde(flatten)]
-    copied: Copied,
+    copied: BackupSummary,
 }
 
-fn show(form: Form, verb: &str, copied: Copied) -> anyhow::Result<Exit> {
+fn show(form: OutputFormat, verb: &str, copied: BackupSummary) -> anyhow::Result<Exit> {
     let report = Report { version: VERSION, copied };
     form.print(&report, |Report { copied, .. }| {
         let mut text = format!("{verb} {} mails and {} files\n", copied.mails, copied.files);

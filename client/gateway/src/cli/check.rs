@@ -4,35 +4,35 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use fairpost_gateway::check::{self, Level, Subject};
+use fairpost_gateway::check::{self, CheckOptions, Level};
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
-/// Find what is wrong: configuration, keys, authorities, clusters, database, ports, names, certificates, Postfix.
+/// Check the set-up: configuration, keys, CAs, clusters, database, ports, DNS names, certificates, Postfix.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway check --config gateway.toml\n\n\
-                        Run it as the gateway's user. It changes nothing, and each line says what to do. Exits with 2 if something is \
-                        to be mended.")]
+                        Run it as the gateway's user. It changes nothing, and each line says what to do. Exits \
+                        with 2 if something needs fixing.")]
 pub(super) struct Check {
     #[command(flatten)]
     config: Configured,
-    /// The folder of Postfix's configuration [default: Postfix's own].
+    /// Postfix's configuration directory [default: Postfix's own].
     #[arg(long, value_name = "DIR")]
     postfix: Option<PathBuf>,
-    /// Show also what is well.
+    /// Also show the checks that passed.
     #[arg(long)]
     all: bool,
-    /// How many seconds to wait for anybody.
+    /// The timeout for each network check, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=300))]
     timeout: u64,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 impl Check {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let subject = Subject {
+        let subject = CheckOptions {
             config: self.config.config,
             postfix: self.postfix,
             patience: Duration::from_secs(self.timeout),

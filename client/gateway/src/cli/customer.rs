@@ -14,22 +14,23 @@ use fairpost_gateway::Gateway;
 use fairpost_gateway::store::customers::Customer;
 use serde::Serialize;
 
-use super::show::{Form, print};
+use super::output::{OutputFormat, print};
 use super::{Configured, Exit, block_on, create_secret};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// Customers' identities: made at their first mail, renewed by themselves.
+/// Manage customers' identities (keys and certificates), which are created with their first mail and renewed
+/// automatically.
 #[derive(Debug, Subcommand)]
-pub(super) enum Verb {
+pub(super) enum Subcommands {
     List(List),
     Export(Export),
     Replace(Replace),
     Remove(remove::Remove),
 }
 
-impl Verb {
+impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         match self {
             Self::List(verb) => verb.run(),
@@ -40,14 +41,14 @@ impl Verb {
     }
 }
 
-/// List the customers who have an identity, and until when it is certified.
+/// List the customers who have an identity, and when its certificate expires.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer list")]
 pub(super) struct List {
     #[command(flatten)]
     config: Configured,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Debug, Serialize)]
@@ -91,7 +92,8 @@ impl List {
     }
 }
 
-/// Write a customer's identity to a file, for the command `fairpost`: when he leaves, or a court wants to see his proofs.
+/// Export a customer's identity to a file for the `fairpost` command, for example when the customer leaves or a court
+/// asks for proofs.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer export anna@example.org --out anna.id\n\n\
                         Whoever has the file can write and accept certified mail in the customer's name.")]
@@ -110,7 +112,7 @@ impl Export {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let identity = block_on(async { Gateway::open(config).await?.customers.stored(&address).await })?;
         let identity = identity
-            .with_context(|| format!("{address} has no identity here: one is made at the first mail"))?;
+            .with_context(|| format!("{address} has no identity here: one is created with the first mail"))?;
         create_secret(&self.out, identity.to_secret_text()?.as_bytes())?;
         let _ = writeln!(std::io::stderr(), "{}: the identity of {address}", self.out.display());
         Ok(Exit::Done)
@@ -133,8 +135,8 @@ impl Replace {
     fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let old = block_on(async { Gateway::open(config).await?.customers.replace(&address).await })?;
-        let old =
-            old.with_context(|| format!("{address} has no identity here: one is made at the first mail"))?;
+        let old = old
+            .with_context(|| format!("{address} has no identity here: one is created with the first mail"))?;
         print(&certificates(&old)?)?;
         let (address, ends) = (old.address(), old.chain()?.not_after());
         let _ = writeln!(

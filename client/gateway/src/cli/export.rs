@@ -7,19 +7,19 @@ use clap::Args;
 use fairpost::Timestamp;
 use fairpost_gateway::Gateway;
 use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::export::{Exported, export};
+use fairpost_gateway::export::{ExportSummary, export};
 use fairpost_gateway::model::parse_time;
 use fairpost_gateway::store::listing::MailFilter;
 use fairpost_gateway::store::usage::{self, is_month};
 use serde::Serialize;
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON forms.
 const VERSION: u32 = 1;
 
-/// Write a customer's certificates and proofs into a new directory, with an index for spreadsheets.
+/// Export a customer's delivery certificates and proofs into a new directory, with a CSV index.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost-gateway export --out evidence --from 2026-01-01 example.org\n\n\
@@ -43,14 +43,14 @@ pub(super) struct Export {
     #[arg(long)]
     without_content: bool,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Serialize)]
 struct ExportReport {
     version: u32,
     #[serde(flatten)]
-    exported: Exported,
+    exported: ExportSummary,
 }
 
 impl Export {
@@ -85,7 +85,7 @@ pub(super) struct Usage {
     #[arg(long)]
     month: Option<String>,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Serialize)]
@@ -96,7 +96,7 @@ struct UsageReport {
 
 impl Usage {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        ensure!(self.month.as_deref().is_none_or(is_month), "--month takes a month such as 2026-03");
+        ensure!(self.month.as_deref().is_none_or(is_month), "--month requires a month such as 2026-03");
         let (config, owner) = (self.config.read()?, self.owner.as_deref().map(read_owner).transpose()?);
         let usage = block_on(Box::pin(async {
             Ok(Gateway::open(config).await?.store.usage(owner.as_ref(), self.month.as_deref()).await?)

@@ -1,19 +1,19 @@
-//! `fairpost-gateway key`: the keys under which secrets lie in the database.
+//! `fairpost-gateway key`: the keys that encrypt the secrets in the database.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::show::print;
+use super::output::print;
 use super::{Exit, create_secret};
 
-/// The key that opens the secrets in the database.
+/// Manage the key that encrypts the mails and secrets in the database.
 #[derive(Debug, Subcommand)]
-pub(super) enum Verb {
+pub(super) enum Subcommands {
     New(New),
 }
 
-impl Verb {
+impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         match self {
             Self::New(verb) => verb.run(),
@@ -21,11 +21,12 @@ impl Verb {
     }
 }
 
-/// Make a key, and print its public part, for `recovery` in the configuration.
+/// Create an encryption key, and print its public key, for `recovery` in the configuration.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway key new --out gateway.key\n\n\
-                        The file is what `age-keygen` writes. Make a second one on another machine, keep it in a safe, and name its \
-                        public part in `recovery`: with it the provider opens what the first one would.")]
+                        The file has the format of `age-keygen`. Create a second key on another machine, keep it \
+                        in a safe, and put its public key in `recovery`: it can decrypt everything that the first \
+                        key can.")]
 pub(super) struct New {
     /// The file for the key; it must not exist. Only its owner may read it.
     #[arg(long, value_name = "FILE")]

@@ -1,4 +1,4 @@
-//! Arguments, exit codes, and what all verbs have in common.
+//! Arguments, exit codes, and what all subcommands have in common.
 
 mod api_key;
 mod backup;
@@ -8,9 +8,9 @@ mod demo;
 mod export;
 mod init;
 mod key;
+mod output;
 mod run;
 mod shell;
-mod show;
 mod status;
 mod texts;
 
@@ -27,9 +27,10 @@ use fairpost_gateway::{Config, config};
 
 /// The codes, for `--help`.
 const EXITS: &str =
-    "Exit codes: 0 done, or nothing is wrong; 1 error; 2 something is to be mended; 64 wrong usage.";
+    "Exit codes: 0 done, or nothing is wrong; 1 error; 2 something needs fixing; 64 wrong usage.";
 
-/// Certified mail from any mail program: takes mails from Postfix, seals them, and tells their senders what became of them.
+/// Certified mail from any mail program: receives mails from Postfix, seals them, and notifies their senders of the
+/// outcome.
 #[derive(Debug, Parser)]
 #[command(
     name = "fairpost-gateway",
@@ -54,11 +55,11 @@ enum Command {
     Usage(export::Usage),
     Texts(texts::Texts),
     #[command(subcommand)]
-    Customer(customer::Verb),
+    Customer(customer::Subcommands),
     #[command(subcommand)]
-    ApiKey(api_key::Verb),
+    ApiKey(api_key::Subcommands),
     #[command(subcommand)]
-    Key(key::Verb),
+    Key(key::Subcommands),
     Completions(shell::Completions),
     Man(shell::Man),
 }
@@ -70,16 +71,16 @@ enum Exit {
     Done = 0,
     /// Not done; standard error says why.
     Error = 1,
-    /// Something is to be mended.
+    /// Something is to be fixed.
     Degraded = 2,
     /// The command was not understood (`EX_USAGE` of sysexits.h).
     Usage = 64,
 }
 
-/// The configuration that a verb works with.
+/// The configuration that a subcommand works with.
 #[derive(Debug, Args)]
 struct Configured {
-    /// The configuration file; its relative paths are relative to its folder.
+    /// The configuration file. Relative paths in it are relative to its directory.
     #[arg(
         long,
         env = "FAIRPOST_GATEWAY_CONFIG",

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
 
-use super::show::print;
+use super::output::print;
 use super::{Arguments, Exit};
 
 /// What the manual says of variables that belong to no option.
-const ENVIRONMENT: &str = "Variables FAIRPOST_GATEWAY_… set keys of the configuration, with __ between table and key. TMPDIR names \
-                           the folder where long mails are kept while they are sealed [default: /tmp].";
+const ENVIRONMENT: &str = "Variables FAIRPOST_GATEWAY_… set keys of the configuration, with __ between table and \
+                           key. TMPDIR names the directory where large mails are buffered while they are sealed \
+                           [default: /tmp].";
 
 /// Print completions for a shell.
 #[derive(Debug, Args)]
@@ -31,11 +32,11 @@ impl Completions {
     }
 }
 
-/// Write a man page for each verb.
+/// Write a man page for each subcommand.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway man --out /usr/local/share/man/man1")]
 pub(super) struct Man {
-    /// The folder for the pages.
+    /// The directory for the pages.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }

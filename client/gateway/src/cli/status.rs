@@ -6,17 +6,17 @@ use fairpost_gateway::model::{self, Mail};
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
-use super::show::Form;
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
 
-/// Show how many mails are where, what is left to do, and the newest mails.
+/// Show the number of mails in each stage, the task queue, and the newest mails.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost-gateway status --config gateway.toml --sender anna@example.org\n\n\
-                        Exits with 2 if tasks are overdue: then no gateway does them."
+                  Exits with 2 if tasks are overdue: no gateway is processing the queue then."
 )]
 pub(super) struct Status {
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(super) struct Status {
     #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     mails: u32,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -119,7 +119,10 @@ impl From<Mail> for Shown {
 fn text(report: &Report) -> String {
     let stages = report.stages.iter().map(|Stage { stage, mails }| format!("{stage:<14} {mails:>9}\n"));
     let mut text: String = stages.collect();
-    text.push_str(&format!("\n{} tasks are left, {} of them overdue\n", report.tasks, report.tasks_overdue));
+    text.push_str(&format!(
+        "\n{} tasks are queued, {} of them overdue\n",
+        report.tasks, report.tasks_overdue
+    ));
     if report.tasks_failing > 0 {
         text.push_str(&format!(
             "{} tasks have failed and are being retried: the log says why\n",

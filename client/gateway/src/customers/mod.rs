@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! - An address has one identity, in whatever letter case and however many gateways ask for it at once (tests
+//! - An address has one identity, in whatever letter case and however many gateways request it concurrently (tests
 //!   `many_who_ask_at_once_get_one_identity`, `other_capitals_are_the_same_customer`).
 //! - Its certificate outlasts the deadline of any mail that is sealed now, as long as the CA's own does. A renewal
 //!   keeps the keys (test `a_certificate_is_renewed_before_it_is_short`).
@@ -20,31 +20,30 @@ use anyhow::{Context as _, ensure};
 use fairpost::{Address, Identity, Timestamp};
 use fairpost_proto::ids::KeyId;
 use futures::future::join_all;
+use hashlink::LruCache;
 use tokio::task::spawn_blocking;
 
 use crate::clusters::Clusters;
 use crate::config::Config;
-use crate::recent::Recent;
 use crate::store::Store;
 use crate::store::customers::Customer;
 use crate::vault::Vault;
 use registrar::Registrar;
 
-/// How many identities are cached at least: a few kilobytes each.
-const CACHED: usize = 1000;
+/// How many identities are cached: a few kilobytes each.
+const CACHED: usize = 2000;
 /// How long the clusters' word counts that a certificate is not revoked: enough for the mails of a batch to share it.
 const REVOCATION_TTL: Duration = Duration::from_millis(200);
 /// So many customers are listed at a time.
 const PAGE: u32 = 32;
 
-/// The customers' identities.
 pub struct Customers {
     config: Config,
     store: Store,
     clusters: Arc<Clusters>,
     registrar: Arc<Registrar>,
     /// By their encrypted form, so that a change by another process counts at once.
-    cache: Mutex<Recent<Vec<u8>, Arc<Cached>>>,
+    cache: Mutex<LruCache<Vec<u8>, Arc<Cached>>>,
 }
 
 struct Cached {
@@ -69,12 +68,13 @@ impl Customers {
     pub fn new(config: &Config, store: Store, vault: Vault, clusters: Arc<Clusters>) -> anyhow::Result<Self> {
         let longest =
             clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
-        let registrar = Registrar::new(&config.authority, vault, longest.context("no cluster is named")?);
+        let registrar =
+            Registrar::new(&config.authority, vault, longest.context("no cluster is configured")?);
         if config.submission.is_some() || config.api.is_some() {
             registrar.check(config, fairpost::now())?;
         }
         let (config, registrar, cache) =
-            (config.clone(), Arc::new(registrar), Mutex::new(Recent::new(CACHED)));
+            (config.clone(), Arc::new(registrar), Mutex::new(LruCache::new(CACHED)));
         Ok(Self { config, store, clusters, registrar, cache })
     }
 
@@ -90,7 +90,7 @@ impl Customers {
     async fn identity_at(&self, address: &Address, now: Timestamp) -> anyhow::Result<Arc<Identity>> {
         ensure!(
             self.config.is_customer(address),
-            "{address} is no customer's: see customers in the configuration"
+            "{address} is not in a customer domain: see `customers` in the configuration"
         );
         loop {
             if let Some(identity) = self.existing_at(address, now).await? {
@@ -119,7 +119,7 @@ impl Customers {
             if self.is_revoked(&cached).await {
                 if self.replace_stored(&stored, now).await? {
                     tracing::warn!(
-                        "the certificate of {} was revoked: it has a new identity",
+                        "the certificate of {} was revoked: the customer got a new identity",
                         stored.address
                     );
                 }
@@ -264,12 +264,12 @@ impl Customers {
 
     fn open(&self, encrypted: &Vec<u8>) -> anyhow::Result<Arc<Cached>> {
         let cache = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(cached) = cache().get(encrypted) {
+        if let Some(cached) = cache().get(encrypted).cloned() {
             return Ok(cached);
         }
         let identity = Arc::new(self.registrar.decrypt(encrypted)?);
         let cached = Arc::new(Cached { identity, checked: tokio::sync::Mutex::default() });
-        cache().put(encrypted.clone(), Arc::clone(&cached));
+        cache().insert(encrypted.clone(), Arc::clone(&cached));
         Ok(cached)
     }
 }

@@ -1,4 +1,4 @@
-//! A Postfix of the demo's own: the configuration that is in the package, without logins, in a folder of its own, on loopback addresses.
+//! The demo's private Postfix: the packaged configuration without logins, in its own directory, on loopback addresses.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::GATEWAY;
 use super::servers::run;
-use crate::this_machine;
+use crate::localhost;
 
 /// What providers add to their own files.
 const MAIN: &str = include_str!("../../../../ops/postfix/main.cf");
@@ -43,7 +43,6 @@ pub(super) struct Ports {
     pub(super) certified: SocketAddr,
     /// Where the gateway hands mails back.
     pub(super) back: SocketAddr,
-    /// The gateway.
     pub(super) gateway: SocketAddr,
     /// All mailboxes.
     pub(super) mailboxes: SocketAddr,
@@ -56,7 +55,7 @@ pub(super) struct Postfix {
 
 /// Why there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Missing {
+pub(super) enum PostfixUnavailable {
     /// It is not installed.
     Program,
     /// Postfix starts as root only.
@@ -64,12 +63,12 @@ pub(super) enum Missing {
 }
 
 /// Whether this machine and user can run one.
-pub(super) fn is_there() -> Result<(), Missing> {
+pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
     let places = ["/usr/sbin/postfix", "/usr/local/sbin/postfix"];
     if !places.iter().any(|place| Path::new(place).exists()) {
-        return Err(Missing::Program);
+        return Err(PostfixUnavailable::Program);
     }
-    if this_machine::user() == Some(0) { Ok(()) } else { Err(Missing::Root) }
+    if localhost::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
 }
 
 impl Postfix {

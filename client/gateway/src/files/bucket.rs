@@ -1,7 +1,7 @@
 //! Files in an S3 bucket: Amazon's, or any server that speaks its protocol.
 
+mod credentials;
 mod inspect;
-mod keys;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -18,7 +18,7 @@ use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{S3Action, UrlStyle};
 use tokio::task::spawn_blocking;
 
-pub(super) use keys::Keys;
+pub(super) use credentials::Keys;
 use upload::Upload;
 
 /// So long one request may take, with the largest mail over a slow line.
@@ -68,7 +68,7 @@ impl Bucket {
         if let Err(error) = opened.get(ABSENT).await {
             tracing::error!("files: {place}: delivery certificates cannot be made: {error:#}");
         }
-        if let Some(path) = opened.keys.file().filter(|path| keys::is_exposed(path).unwrap_or(false)) {
+        if let Some(path) = opened.keys.file().filter(|path| credentials::is_exposed(path).unwrap_or(false)) {
             tracing::warn!("other users can access the S3 credentials: run `chmod 600 {}`", path.display());
         }
         Ok(opened)
@@ -159,7 +159,7 @@ fn read(place: &str) -> anyhow::Result<(rusty_s3::Bucket, String)> {
         match &*key {
             "endpoint" => endpoint = Some(Url::parse(&value).with_context(|| format!("endpoint {value:?}"))?),
             "region" => region = value.into_owned(),
-            _ => bail!("{key:?} is unknown: there are endpoint and region"),
+            _ => bail!("{key:?} is unknown: the known parameters are endpoint and region"),
         }
     }
     let (endpoint, style) = match endpoint {
@@ -167,7 +167,7 @@ fn read(place: &str) -> anyhow::Result<(rusty_s3::Bucket, String)> {
         None => (Url::parse(&format!("https://s3.{region}.amazonaws.com"))?, UrlStyle::VirtualHost),
     };
     let bucket = rusty_s3::Bucket::new(endpoint, style, name, region);
-    let bucket = bucket.map_err(|error| anyhow!("no bucket can be there: {error:?}"))?;
+    let bucket = bucket.map_err(|error| anyhow!("invalid bucket location: {error:?}"))?;
     let prefix = place.path().trim_matches('/');
     if prefix.is_empty() {
         return Ok((bucket, String::new()));

@@ -1,26 +1,27 @@
-//! Mails for customers: a sealed one gets the link to this provider's own page, and everything goes on to the mailbox.
+//! Mails for customers: a sealed one gets a link to this provider's pickup page, and everything is forwarded to the
+//! mailbox.
 //!
 //! # Guarantees
 //!
-//! - A mail is answered for as Postfix answers for it on the way back: it is in one queue or the other at any time.
-//! - What is not a sealed mail for its recipient, of a cluster that is known here, goes on as it came.
+//! - The reply to a mail is Postfix's reply to its re-injection: it is in one queue or the other at any time.
+//! - What is not a sealed mail for its recipient, of a cluster that is known here, is forwarded unchanged.
 
 use std::io::Seek as _;
 
 use fairpost::{Address, SealedMail, address};
 use tokio::task::spawn_blocking;
 
-use super::answer::Answer;
+use super::reply::Reply;
 use super::session::Envelope;
 use crate::Gateway;
 use crate::certify::header::{self, Header};
 use crate::files::Content;
 use crate::message::{Invitation, Message, PICKUP_AT_SENDER};
 use crate::model::{Delivery, MailOptions, random_id, sealed_file};
-use crate::smtp::{self, Letter, MARK};
+use crate::smtp::{self, MARK, OutgoingMail};
 
 /// Takes a mail for one recipient, and hands it back to Postfix.
-pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: Content) -> Answer {
+pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: Content) -> Reply {
     let mail = match address::read(to) {
         Ok(recipient) if gateway.config.is_customer(&recipient) => linked(gateway, &recipient, mail).await,
         _ => Ok(mail),
@@ -29,27 +30,28 @@ pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail:
         Ok(mail) => mail,
         Err(error) => {
             tracing::error!("a sealed mail for a customer can't be stored now: {error:#}");
-            return Answer::new(451, "4.3.0", "the gateway can't store this certified mail just now");
+            return Reply::new(451, "4.3.0", "the gateway can't store this certified mail just now");
         }
     };
-    let letter = Letter { from: envelope.from.clone(), to: to.to_owned(), is_utf8: envelope.is_utf8, mail };
+    let letter =
+        OutgoingMail { from: envelope.from.clone(), to: to.to_owned(), is_utf8: envelope.is_utf8, mail };
     match gateway.inbound_relay.hand_over(letter).await {
-        Ok(()) => Answer::new(250, "2.0.0", "handed on"),
+        Ok(()) => Reply::new(250, "2.0.0", "forwarded"),
         Err(smtp::Error::Permanent(words)) => passed_on(550, "5.0.0", &words),
         Err(smtp::Error::Temporary(words)) => passed_on(451, "4.4.0", &words),
     }
 }
 
 /// What Postfix answered on the way back, as it said it; else in this class.
-fn passed_on(code: u16, status: &str, words: &str) -> Answer {
+fn passed_on(code: u16, status: &str, words: &str) -> Reply {
     let said = words
         .split_once(' ')
         .and_then(|(said, rest)| Some((said.parse::<u16>().ok()?, rest.split_once(' ')?)));
     match said {
         Some((said, (known, rest))) if said / 100 == code / 100 && known.split('.').count() == 3 => {
-            Answer::new(said, known, rest)
+            Reply::new(said, known, rest)
         }
-        _ => Answer::new(code, status, words),
+        _ => Reply::new(code, status, words),
     }
 }
 
@@ -66,7 +68,7 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
         return Ok(mail);
     };
     if let Err(error) = sealed.check(&cluster.trust(), fairpost::now()) {
-        tracing::warn!(%error, "a sealed mail for a customer goes on as it came: its cluster would not take it");
+        tracing::warn!(%error, "forwarding a customer's sealed mail without a pickup link: its cluster would reject it");
         return Ok(mail);
     }
     let exchange = terms.exchange().to_string();
@@ -145,7 +147,8 @@ fn find(domain: &str, mut mail: Content) -> anyhow::Result<(Content, Option<(Sea
     Ok((mail, Some((sealed, Seen { message_id, trace }))))
 }
 
-/// Whether a Message-ID is one that can be written again: without the quotes and brackets that RFC 5322 allows in it, and nobody uses.
+/// Whether a Message-ID is one that can be written again: without the quotes and brackets that RFC 5322 allows in it,
+/// and nobody uses.
 fn is_plain(id: &str) -> bool {
     let side = |side: &str| {
         !side.is_empty()

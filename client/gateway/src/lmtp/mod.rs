@@ -1,26 +1,28 @@
-//! Takes mails from Postfix over LMTP: customers' mails to be certified, bounces, and sealed mails for customers.
+//! Receives mails from Postfix over LMTP: customers' mails to be certified, bounces, and sealed mails for customers.
 //!
 //! # Specification
 //!
-//! LMTP (RFC 2033) answers for each recipient by itself, so that one whose directory is away waits in Postfix's queue while the others'
-//! mails go out once.
+//! LMTP (RFC 2033) replies for each recipient separately, so that one whose card directory is down waits in Postfix's
+//! queue while the others' mails go out once.
 //!
-//! | to whom a mail is, at `listen` | what is done |
+//! | recipient, at `listen` | what is done |
 //! |---|---|
 //! | a [return path](crate::smtp::ReturnPath) | `bounce`: a failure withdraws the mail, other reports go to its sender |
-//! | any other address of the gateway's own domain | refused, unless nobody sent it |
+//! | any other address of the gateway's own domain | refused, unless it has the null sender |
 //! | anybody else | `submission`: sealed, and sent from there on by the gateway's tasks |
 //!
-//! At `inbound_listen`, `inbound` takes the mails that come for customers: sealed ones get a link, and all go on.
+//! At `inbound_listen`, `inbound` receives customers' incoming mail: sealed mails get a link, and all are forwarded.
 //!
 //! # Guarantees
 //!
-//! - Postfix is who says that a sender has logged in as the address in the envelope. The ports are for Postfix alone.
-//! - 250 is said once the mail is stored and synced. Whoever asks again after a lost answer gets the same one, and no second mail.
-//! - Memory stays the same however long a mail is (`session`).
+//! - The gateway trusts Postfix to check that a sender has logged in as the address in the envelope. The ports are for
+//!   Postfix alone.
+//! - 250 is sent once the mail is stored and synced. A retry after a lost reply gets the same reply, and creates no
+//!   second mail.
+//! - Memory does not grow with a mail (`session`).
 
-mod answer;
 mod bounce;
+mod reply;
 
 mod inbound;
 mod session;
@@ -38,8 +40,8 @@ use tokio::task::JoinSet;
 
 use crate::Gateway;
 use crate::config::Submission as Settings;
-use answer::Answer;
-use session::{Door, Session};
+use reply::Reply;
+use session::{Endpoint, Session};
 
 /// Takes customers' mails and bounces, until the gateway ends.
 ///
@@ -47,7 +49,7 @@ use session::{Door, Session};
 ///
 /// When the port can't be served any more.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    accept(gateway, listener, Door::Submission).await
+    accept(gateway, listener, Endpoint::Submission).await
 }
 
 /// Takes mails for customers, until the gateway ends.
@@ -56,13 +58,13 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 ///
 /// When the port can't be served any more.
 pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    accept(gateway, listener, Door::Inbound).await
+    accept(gateway, listener, Endpoint::Inbound).await
 }
 
 /// The pause after a connection could not be taken: mostly because there are too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
-async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Door) -> anyhow::Result<()> {
+async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Endpoint) -> anyhow::Result<()> {
     let Some(settings) = gateway.config.submission.clone() else { return Ok(()) };
     let room = Arc::new(Semaphore::new(settings.connections));
     let mut sessions = JoinSet::new();
@@ -76,23 +78,22 @@ async fn accept(gateway: Arc<Gateway>, listener: TcpListener, door: Door) -> any
         let mut stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be taken");
+                tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
         };
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
-            let text =
-                format!("{} connections are open, and no more are taken: try later", settings.connections);
+            let text = format!("too many connections ({} are open): try again later", settings.connections);
             // Whoever does not read it finds the connection closed.
-            let _ = stream.write_all(&Answer::new(421, "4.3.2", text).to_bytes()).await;
+            let _ = stream.write_all(&Reply::new(421, "4.3.2", text).to_bytes()).await;
             continue;
         };
         let session = Session::new(Arc::clone(&gateway), door, settings.clone(), stream);
         sessions.spawn(async move {
             let _place = place;
             if let Err(error) = session.run().await {
-                tracing::debug!(%error, "a connection from Postfix ended early");
+                tracing::debug!(%error, "a connection from Postfix closed unexpectedly");
             }
         });
     }

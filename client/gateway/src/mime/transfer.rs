@@ -11,7 +11,6 @@ use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 /// How many bytes are decoded in one go.
 const PIECE: u64 = 48 << 10;
 
-/// A transfer encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
     /// The bytes are the content.
@@ -35,7 +34,7 @@ impl Encoding {
 }
 
 /// The content of a part.
-pub(crate) struct Decoded<R> {
+pub(crate) struct TransferDecoder<R> {
     input: BufReader<R>,
     encoding: Encoding,
     /// What was read and not decoded yet.
@@ -45,7 +44,7 @@ pub(crate) struct Decoded<R> {
     taken: usize,
 }
 
-impl<R: Read> Decoded<R> {
+impl<R: Read> TransferDecoder<R> {
     /// Decodes all of `input`.
     pub(crate) fn new(input: R, encoding: Encoding) -> Self {
         Self { input: BufReader::new(input), encoding, carried: Vec::new(), ready: Vec::new(), taken: 0 }
@@ -86,7 +85,7 @@ impl<R: Read> Decoded<R> {
     }
 }
 
-impl<R: Read> Read for Decoded<R> {
+impl<R: Read> Read for TransferDecoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.taken == self.ready.len() {
             if !self.advance()? {
@@ -129,7 +128,7 @@ mod tests {
 
     fn decoded(text: &[u8], encoding: Encoding) -> Vec<u8> {
         let mut out = Vec::new();
-        Decoded::new(text, encoding).read_to_end(&mut out).unwrap();
+        TransferDecoder::new(text, encoding).read_to_end(&mut out).unwrap();
         out
     }
 

@@ -110,7 +110,6 @@ pub struct Delay {
 impl Delay {
     const UNITS: [(char, u32); 3] = [('d', 1440), ('h', 60), ('m', 1)];
 
-    /// Its length.
     pub const fn span(self) -> Span {
         Span::from_seconds(self.minutes as u64 * 60)
     }
@@ -127,7 +126,7 @@ impl FromStr for Delay {
         let minutes = Self::UNITS.into_iter().find_map(read).filter(|minutes| *minutes > 0);
         minutes
             .map(|minutes| Self { minutes })
-            .ok_or_else(|| format!("{text:?} is no time such as 3d, 12h or 30m"))
+            .ok_or_else(|| format!("{text:?} is not a duration such as 3d, 12h or 30m"))
     }
 }
 

@@ -1,10 +1,10 @@
-//! The recipient's pages: looking, accepting, reading.
+//! The pickup pages, on which a recipient accepts or declines a mail, and reads it.
 //!
 //! # Specification
 //!
 //! | address | does |
 //! |---|---|
-//! | `GET /m/LINK` | says who writes, until when, and what accepting means; changes nothing |
+//! | `GET /m/LINK` | shows the sender, the deadline, and what accepting means; changes nothing |
 //! | `POST /m/LINK/code` | mails a code to the recipient |
 //! | `POST /m/LINK/accept`, `/refuse` | with the code, and the mail's second factor: signs for the recipient |
 //! | `GET /oidc/callback` | ends a login with OpenID Connect; signs nothing |
@@ -15,26 +15,26 @@
 //!
 //! # Guarantees
 //!
-//! - Nothing is signed without a code that was mailed to the recipient, whatever else is opened, run or pressed (`tests::accepting`).
+//! - Nothing is signed without a code that was mailed to the recipient, whatever else is opened, run or pressed
+//!   (`tests::accepting`).
 //! - Nothing of the mail is shown before it was accepted, nor to anybody without a code (`tests::accepting`).
-//! - The pages of a mail need no script, and allow none.
-//!   What senders wrote is text, or was made harmless (`opened::html`).
+//! - The pages of a mail need no script, and allow none. What senders wrote is text, or is sanitized (`opened::html`).
 
-mod answer;
+mod backends;
 mod certificate;
 mod code_mail;
 mod codes;
 mod connection;
-mod factor;
+mod decision;
 mod fraud;
-mod guard;
+mod landing;
 mod login;
-mod look;
+mod middleware;
 mod opened;
-mod outside;
 mod page;
 mod read;
 mod recipient;
+mod second_factor;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -51,7 +51,7 @@ use tokio::net::TcpListener;
 
 use crate::Gateway;
 use crate::config::Pickup as Settings;
-use outside::Outside;
+use backends::Backends;
 
 /// Serves the pages, until the gateway ends.
 ///
@@ -60,7 +60,7 @@ use outside::Outside;
 /// When `[pickup]` is missing, or its `url` is malformed.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let pickup = Pickup::new(gateway.clone(), Box::new(gateway.clone())).await?;
-    let server = axum::serve(connection::Patient(listener), router(pickup));
+    let server = axum::serve(connection::IdleTimeoutListener(listener), router(pickup));
     server.with_graceful_shutdown(gateway.stopping()).await?;
     Ok(())
 }
@@ -71,19 +71,19 @@ struct Pickup {
     settings: Settings,
     /// The path in the public address, without a slash at its end: where pages lie behind a proxy.
     base: String,
-    outside: Box<dyn Outside>,
+    outside: Box<dyn Backends>,
 }
 
 impl Pickup {
-    async fn new(gateway: Arc<Gateway>, outside: Box<dyn Outside>) -> anyhow::Result<Arc<Self>> {
+    async fn new(gateway: Arc<Gateway>, outside: Box<dyn Backends>) -> anyhow::Result<Arc<Self>> {
         let settings = gateway.config.pickup.clone().context("the configuration has no table [pickup]")?;
         let (_, place) =
-            settings.url.split_once("://").context("pickup.url begins with https:// or http://")?;
+            settings.url.split_once("://").context("pickup.url must begin with https:// or http://")?;
         let base = place.find('/').and_then(|path| place.get(path..)).unwrap_or_default();
         let base = base.trim_end_matches('/').to_owned();
         ensure!(
             !base.contains(['{', '}', '*', '?', '#', '"', ';']),
-            "pickup.url has characters in its path that no address needs"
+            "pickup.url has unsupported characters in its path"
         );
         Ok(Arc::new(Self { gateway, settings, base, outside }))
     }
@@ -95,22 +95,22 @@ impl Pickup {
 
 fn router(pickup: Arc<Pickup>) -> Router {
     let pages = Router::new()
-        .route("/m/{link}", get(look::show))
-        .route("/m/{link}/code", get(look::back).post(answer::send_code))
-        .route("/m/{link}/accept", get(look::back).post(answer::accept))
-        .route("/m/{link}/refuse", get(look::back).post(answer::refuse))
+        .route("/m/{link}", get(landing::show))
+        .route("/m/{link}/code", get(landing::back).post(decision::send_code))
+        .route("/m/{link}/accept", get(landing::back).post(decision::accept))
+        .route("/m/{link}/refuse", get(landing::back).post(decision::refuse))
         .route("/m/{link}/mail", get(read::show))
         .route("/m/{link}/mail/text", get(read::text))
         .route("/m/{link}/mail/whole", get(read::whole))
         .route("/m/{link}/mail/files/{number}", get(read::file))
         .route("/m/{link}/mail/proof", get(fraud::proof))
         .route("/m/{link}/mail/sealed", get(fraud::sealed_mail))
-        .route("/m/{link}/deliver", get(look::back).post(read::deliver))
-        .route("/m/{link}/leave", get(look::back).post(read::leave))
+        .route("/m/{link}/deliver", get(landing::back).post(read::deliver))
+        .route("/m/{link}/leave", get(landing::back).post(read::leave))
         .route("/m/{link}/certificate", get(certificate::show))
         .route(login::CALLBACK, get(login::callback))
         .route("/verify", get(verify::show));
     // A proxy may pass the path of the public address on, or take it off.
     let router = if pickup.base.is_empty() { pages } else { pages.clone().nest(&pickup.base, pages) };
-    guard::around(router.fallback(visit::nowhere), pickup.clone()).with_state(pickup)
+    middleware::around(router.fallback(visit::nowhere), pickup.clone()).with_state(pickup)
 }

@@ -2,12 +2,12 @@
 //!
 //! | task | what it does |
 //! |---|---|
-//! | `deliver` | hands the invitation to Postfix |
-//! | `post` | takes the proof of posting |
+//! | `deliver` | submits the invitation to Postfix |
+//! | `post` | fetches the proof of posting |
 //! | `remind` | reminds the recipient, unless the cluster has a verdict |
-//! | `poll` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail ends |
+//! | `poll` | asks the cluster for the verdict, with backoff; stores proof and certificate before the mail becomes final |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
-//! | `notify` | tells the sender of a stage or a report, in the thread of her mail |
+//! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
 //! Events for programs go to [`webhooks`](crate::webhooks).
@@ -17,7 +17,7 @@
 //! - A task stays until it is done. A gateway renews its [lease](LEASE); if it dies, another takes the task over.
 //! - A task that this process adds starts at once; any other within two seconds.
 //! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
-//! - A mail's end rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
+//! - A mail's final stage rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
 
 pub mod cleanup;
 mod deliver;
@@ -40,7 +40,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::model::{Mail, Progress, Task};
-use crate::store::tasks::{LEASE, Taken};
+use crate::store::tasks::{LEASE, LeasedTask};
 use crate::{Gateway, metrics};
 
 /// So many are done at a time.
@@ -90,13 +90,13 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
 }
 
 /// Takes tasks, each with its mail, if that is still there.
-async fn take(gateway: &Gateway, limit: usize) -> Vec<(Taken, Option<Mail>)> {
+async fn take(gateway: &Gateway, limit: usize) -> Vec<(LeasedTask, Option<Mail>)> {
     let taking = async {
         let taken =
             gateway.store.take_tasks(fairpost::now(), u32::try_from(limit).unwrap_or(u32::MAX)).await?;
         let ids: Vec<&str> = taken.iter().map(|taken| taken.task.mail()).collect();
         let mails = gateway.store.mails_by_id(&ids).await?;
-        let with_mail = |taken: Taken| {
+        let with_mail = |taken: LeasedTask| {
             let mail = mails.iter().find(|mail| mail.id == taken.task.mail()).cloned();
             (taken, mail)
         };
@@ -105,18 +105,18 @@ async fn take(gateway: &Gateway, limit: usize) -> Vec<(Taken, Option<Mail>)> {
     // What was taken by then comes again once its lease is over.
     timeout(TAKE_TIMEOUT, taking).await.context("the database does not answer").flatten().unwrap_or_else(
         |error| {
-            tracing::error!(%error, "the store gives no tasks");
+            tracing::error!(%error, "cannot fetch tasks from the database");
             Vec::new()
         },
     )
 }
 
 /// Does a task once, and writes down what came of it.
-async fn attempt(gateway: Arc<Gateway>, taken: Taken, mail: Option<Mail>) {
+async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
     let (began, task) = (Instant::now(), &taken.task);
     let done = tokio::select! {
         done = timeout(LIMIT, Box::pin(perform(&gateway, task, mail))) => {
-            done.context("it took too long").and_then(|done| done)
+            done.context("the task timed out").and_then(|done| done)
         }
         never = keep(&gateway, &taken) => match never {},
     };
@@ -132,16 +132,16 @@ async fn attempt(gateway: Arc<Gateway>, taken: Taken, mail: Option<Mail>) {
     };
     if let Err(error) = written {
         // It is done again once its lease is over.
-        tracing::error!(mail = task.mail(), task = task.kind(), %error, "what came of a task can't be stored");
+        tracing::error!(mail = task.mail(), task = task.kind(), %error, "cannot store the result of a task");
     }
 }
 
 /// Keeps a task from others while it is being done.
-async fn keep(gateway: &Gateway, taken: &Taken) -> Infallible {
+async fn keep(gateway: &Gateway, taken: &LeasedTask) -> Infallible {
     loop {
         sleep(Duration::from_millis(LEASE.millis()) / 3).await;
         if let Err(error) = gateway.store.renew(taken, fairpost::now()).await {
-            tracing::warn!(mail = taken.task.mail(), %error, "a task can't be kept: another gateway may do it as well");
+            tracing::warn!(mail = taken.task.mail(), %error, "cannot renew a task's lease: another gateway may run it as well");
         }
     }
 }

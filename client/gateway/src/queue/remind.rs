@@ -3,7 +3,7 @@
 use fairpost::Span;
 
 use super::deliver::invitation;
-use super::poll::Question;
+use super::poll::VerdictQuery;
 use crate::Gateway;
 use crate::model::{Mail, Progress, Stage, Step};
 use crate::smtp::{self, ReturnPath};
@@ -25,7 +25,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
         return Ok(Progress::Again(now.plus(INVITATION_WAIT)));
     }
     // The recipient may have answered elsewhere since the last poll, and only the cluster knows.
-    let Question { cluster, identity, header } = Question::open(gateway, &mail).await?;
+    let VerdictQuery { cluster, identity, header } = VerdictQuery::open(gateway, &mail).await?;
     let verdict = cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await??;
     if verdict.is_some() {
         store.hurry_exchange(&mail.exchange).await?;
@@ -38,7 +38,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
     match gateway.relay.send(Some(&from), &mail.recipient, reminder).await {
         Ok(()) => store.record(&mail.exchange, Step::Reminded, &detail).await?,
         Err(smtp::Error::Permanent(reason)) => {
-            tracing::warn!(mail = mail.id, reason, "a reminder was refused")
+            tracing::warn!(mail = mail.id, reason, "Postfix refused a reminder")
         }
         Err(error) => return Err(error.into()),
     }

@@ -1,4 +1,5 @@
-//! What is left to do. A task is there until it is done, and whoever takes it leases it: if that gateway dies, another takes it up.
+//! The task queue. A task stays until it is done, and a gateway leases it to run it: if that gateway dies, another
+//! takes it over.
 
 use fairpost::{Protocol, Span, Timestamp};
 use sqlx::{AnyConnection, Row as _};
@@ -12,8 +13,8 @@ pub const LEASE: Span = Span::from_seconds(30);
 /// How long the first notification waits for the proof of posting.
 const POSTING_WAIT: Span = Span::from_seconds(60);
 
-/// How long nobody asks what became of a mail that has just gone out. Most recipients without a card answer on a page here, which says so at
-/// once.
+/// How long nobody asks what became of a mail that has just gone out. Most recipients without a card answer on a page
+/// here, which says so at once.
 const fn first(protocol: Protocol) -> Span {
     match protocol {
         Protocol::Cmp1 => Span::from_seconds(60),
@@ -23,8 +24,7 @@ const fn first(protocol: Protocol) -> Span {
 
 /// A task that was taken, and how often it was before.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
-    /// The task.
+pub struct LeasedTask {
     pub task: Task,
     /// How often it was tried.
     pub tries: u32,
@@ -36,7 +36,7 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> sqlx::Result<Vec<Taken>> {
+    pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> sqlx::Result<Vec<LeasedTask>> {
         let due = sqlx::query("SELECT 1 FROM tasks WHERE due <= $1 LIMIT 1").bind(millis(now));
         if self.database.fetch_optional(due).await?.is_none() {
             return Ok(Vec::new());
@@ -56,7 +56,8 @@ impl Store {
         change.await
     }
 
-    /// Writes what came of a task, in one transaction: the mail's new stage, the tasks that follow from it, and that this one is over.
+    /// Writes what came of a task, in one transaction: the mail's new stage, the tasks that follow from it, and that
+    /// this one is over.
     ///
     /// # Errors
     ///
@@ -75,22 +76,23 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn renew(&self, taken: &Taken, now: Timestamp) -> sqlx::Result<()> {
+    pub async fn renew(&self, taken: &LeasedTask, now: Timestamp) -> sqlx::Result<()> {
         self.put_off(taken, now.plus(LEASE), taken.tries).await
     }
 
-    /// Puts a task back that is to be done again, not before `at`. If it was [hurried](Store::hurry) since it was taken, it stays due at
-    /// once: what it looked at may have changed meanwhile. Only failures in a row count as tries.
+    /// Puts a task back that is to be done again, not before `at`. If it was [hurried](Store::hurry) since it was
+    /// taken, it stays due at once: what it looked at may have changed meanwhile. Only failures in a row count as
+    /// tries.
     ///
     /// # Errors
     ///
     /// When the database can't be written. Then the task is done again once its lease is over.
-    pub async fn put_back(&self, taken: &Taken, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
+    pub async fn put_back(&self, taken: &LeasedTask, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
         self.put_off(taken, at, if is_failed { taken.tries } else { 0 }).await
     }
 
     /// Sets a task's time and tries, unless it was taken or hurried since.
-    async fn put_off(&self, taken: &Taken, at: Timestamp, tries: u32) -> sqlx::Result<()> {
+    async fn put_off(&self, taken: &LeasedTask, at: Timestamp, tries: u32) -> sqlx::Result<()> {
         let (name, before) = (taken.task.name(), taken.tries);
         let change = self.database.change(move |connection| {
             Box::pin(async move {
@@ -183,7 +185,7 @@ async fn lease(
     is_sqlite: bool,
     now: Timestamp,
     limit: u32,
-) -> sqlx::Result<Vec<Taken>> {
+) -> sqlx::Result<Vec<LeasedTask>> {
     // What another gateway takes at this moment is left to it. SQLite has one writer at a time.
     let lock = if is_sqlite { "" } else { "FOR UPDATE SKIP LOCKED" };
     let query = format!(
@@ -195,7 +197,7 @@ async fn lease(
     for row in query.fetch_all(connection).await? {
         let (name, tries): (String, i64) = (row.try_get("name")?, row.try_get("tries")?);
         if let Some(task) = Task::from_name(&name) {
-            taken.push(Taken { task, tries: u32::try_from(tries).unwrap_or(u32::MAX) });
+            taken.push(LeasedTask { task, tries: u32::try_from(tries).unwrap_or(u32::MAX) });
         }
     }
     Ok(taken)

@@ -1,17 +1,18 @@
-//! Tells customers' programs what has become of a mail.
+//! Delivers events about mails to customers' webhook endpoints.
 //!
 //! # Specification
 //!
-//! An event goes to each endpoint by itself: what one has taken it does not get again because another is dead. The task
-//! [`Call`](crate::model::Task::Call) of an event stays until each endpoint has it, or was given up (`PAUSES`).
+//! An event goes to each endpoint separately: one that has acknowledged it does not get it again because another is
+//! down. The task [`PendingDelivery`](crate::model::Task::Call) of an event stays until each endpoint has it, or was
+//! given up (`PAUSES`).
 //!
 //! # Guarantees
 //!
-//! - Each endpoint gets each event at least once, and a repeat has the same id (`an_endpoint_that_fails_gets_it_again`).
-//! - A slow endpoint delays no other, and no other task: whoever does the task waits for `MOMENT` at most, and of one endpoint's calls no more than
-//!   `ABREAST` are under way (`a_slow_endpoint_delays_no_other`).
+//! - Each endpoint gets each event at least once, and a retry has the same id (`an_endpoint_that_fails_gets_it_again`).
+//! - A slow endpoint delays no other, and no other task: the worker waits for `MOMENT` at most, and of one endpoint's
+//!   calls no more than `ABREAST` are in progress (`a_slow_endpoint_delays_no_other`).
 
-mod guard;
+mod client;
 pub(crate) mod signature;
 
 use std::collections::HashMap;
@@ -28,15 +29,15 @@ use tokio::time::timeout;
 
 use crate::model::{Event, Mail, Progress, Stage};
 use crate::store::Store;
-use crate::store::webhooks::{Call, Endpoint, Endpoints};
+use crate::store::webhooks::{Endpoint, Endpoints, PendingDelivery};
 use crate::vault::Vault;
 use crate::{config, metrics};
-use guard::{Caller, PATIENCE};
+use client::{PATIENCE, WebhookClient};
 
-/// The pause after each try, in seconds; after the last one, three days after the first try, the event is given up. As the Standard Webhooks
-/// specification has it.
+/// The pause after each try, in seconds; after the last one, three days after the first try, the event is given up. As
+/// the Standard Webhooks specification has it.
 const PAUSES: [u64; 9] = [5, 300, 1800, 7200, 18_000, 36_000, 50_400, 72_000, 86_400];
-/// An endpoint that has taken nothing for so long is switched off.
+/// An endpoint that has taken nothing for so long is disabled.
 const LONGEST_FAILURE: Span = Span::from_seconds(3 * 86_400);
 /// The longest pause that an endpoint can ask for.
 const LONGEST_PAUSE: u64 = 86_400;
@@ -44,14 +45,14 @@ const LONGEST_PAUSE: u64 = 86_400;
 const MOMENT: Duration = Duration::from_secs(1);
 /// After so long a call without an answer is tried again: its gateway has died.
 const LEASE: Span = Span::from_seconds(PATIENCE.as_secs() + 10);
-/// So many calls of one endpoint are under way at most.
+/// So many calls of one endpoint are in progress at most.
 const ABREAST: usize = 32;
 
 /// Calls customers' endpoints. A clone is cheap.
 #[derive(Clone)]
 pub struct Webhooks {
     pub(crate) endpoints: Endpoints,
-    caller: Caller,
+    caller: WebhookClient,
     vault: Vault,
     under_way: Arc<Mutex<HashMap<String, usize>>>,
 }
@@ -64,7 +65,8 @@ impl Webhooks {
     /// When [`config::Api::internal_webhooks`] is malformed.
     pub fn new(settings: Option<&config::Api>, store: &Store, vault: &Vault) -> anyhow::Result<Self> {
         let internal = settings.map_or(&[][..], |settings| &settings.internal_webhooks);
-        let (endpoints, caller, vault) = (Endpoints::new(store), Caller::new(internal)?, vault.clone());
+        let (endpoints, caller, vault) =
+            (Endpoints::new(store), WebhookClient::new(internal)?, vault.clone());
         Ok(Self { endpoints, caller, vault, under_way: Arc::default() })
     }
 
@@ -96,7 +98,7 @@ impl Webhooks {
                         tracing::error!(
                             error = format!("{error:#}"),
                             event = call.event,
-                            "a webhook was not called"
+                            "a webhook delivery failed"
                         );
                     }
                 }));
@@ -120,14 +122,14 @@ impl Webhooks {
         Ok(self.post(endpoint, &id, &body.to_string()).await?.err().map(|failure| failure.reason))
     }
 
-    /// Whether no call is under way.
+    /// Whether no call is in progress.
     #[cfg(test)]
     pub(crate) fn is_idle(&self) -> bool {
         self.under_way.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
     /// Tries one endpoint, and notes what came of it.
-    async fn attempt(&self, call: &Call, body: &str, now: Timestamp) -> anyhow::Result<()> {
+    async fn attempt(&self, call: &PendingDelivery, body: &str, now: Timestamp) -> anyhow::Result<()> {
         let endpoint =
             self.endpoints.get(&call.webhook).await?.filter(|endpoint| endpoint.disabled.is_none());
         let Some(endpoint) = endpoint else { return Ok(self.endpoints.set_due(call, None).await?) };
@@ -140,7 +142,7 @@ impl Webhooks {
         self.endpoints.note_failure(&endpoint.id, &failure.reason, now).await?;
         let since = endpoint.failing.unwrap_or(now);
         if failure.is_gone || now >= since.plus(LONGEST_FAILURE) {
-            tracing::info!(webhook = endpoint.id, reason = failure.reason, "a webhook is switched off");
+            tracing::info!(webhook = endpoint.id, reason = failure.reason, "a webhook endpoint was disabled");
             return Ok(self.endpoints.disable(&endpoint.id, now).await?);
         }
         let pause = PAUSES.get(call.tries as usize).map(|pause| {
@@ -197,7 +199,7 @@ impl Webhooks {
         }
         let pause = response.headers().get(RETRY_AFTER).and_then(|pause| pause.to_str().ok()?.parse().ok());
         let advice = if status.is_redirection() {
-            ": redirects are not followed, so name the new address"
+            ": redirects are not followed, so register the new URL"
         } else {
             ""
         };
@@ -224,7 +226,7 @@ impl Failure {
     }
 }
 
-/// One of the calls of an endpoint that may be under way.
+/// One of the calls of an endpoint that may be in progress.
 struct Place {
     under_way: Arc<Mutex<HashMap<String, usize>>>,
     webhook: String,

@@ -7,8 +7,9 @@ use fairpost::{client, pades, sealed_mail};
 use fairpost_proto::{evidence, misconduct, posting, proof, verify};
 
 /// The codes, for `--help`.
-pub(crate) const HELP: &str = "Exit codes: 0 yes, 1 error, 3 no quorum, 4 evidence invalid, 5 valid but content not \
-                               shown, 6 the sender's fraud is proved, 64 wrong usage, 75 nobody reached: try again.";
+pub(crate) const HELP: &str = "Exit codes: 0 success, 1 error, 3 no quorum, 4 evidence invalid, 5 valid but \
+                               content not shown, 6 the sender's fraud is proved, 64 wrong usage, 75 no server \
+                               reachable: try again.";
 
 /// How the command ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub(crate) enum Exit {
     Error = 1,
     /// The cluster was reached, and has no quorum just now.
     NoQuorum = 3,
-    /// Evidence does not hold.
+    /// Evidence does not verify.
     Invalid = 4,
     /// A proof holds, and what the mail says was not shown.
     NotShown = 5,
@@ -27,7 +28,7 @@ pub(crate) enum Exit {
     Fraud = 6,
     /// The command was not understood (`EX_USAGE` of sysexits.h).
     Usage = 64,
-    /// No node was reached (`EX_TEMPFAIL`).
+    /// No server was reached (`EX_TEMPFAIL`).
     TryAgain = 75,
 }
 

@@ -1,4 +1,4 @@
-//! From arguments to keys, mails and clients, and from results to files.
+//! Loads the keys, mails and clients that arguments name, and writes results to files.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, IsTerminal, Read, Seek, Write};
@@ -20,19 +20,19 @@ use fairpost::spool::Spool;
 use fairpost::trust::{self, Trust};
 use fairpost_proto::ids::Span;
 
+use crate::duration::span;
 use crate::exit::Usage;
-use crate::newest::{self, Caching};
-use crate::span::span;
+use crate::trust_cache::{self, CachingClient};
 
-/// Who asks.
+/// The caller's identity.
 #[derive(Debug, Args)]
-pub(crate) struct Who {
-    /// Your identity.
+pub(crate) struct IdentityArgs {
+    /// Your identity file.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_IDENTITY", value_parser = named())]
     pub(crate) identity: PathBuf,
 }
 
-impl Who {
+impl IdentityArgs {
     pub(crate) fn load(&self) -> anyhow::Result<Identity> {
         load_identity(&self.identity)
     }
@@ -64,14 +64,15 @@ pub(crate) fn load_identity(path: &Path) -> anyhow::Result<Identity> {
     told_apart(Identity::load(path), path, Kind::Identity)
 }
 
-/// A sealed mail, and whom to ask about it in whose name.
+/// A sealed mail, the cluster to ask about it, and the caller's identity.
 #[derive(Debug, Args)]
 pub(crate) struct Exchange {
     #[command(flatten)]
-    who: Who,
+    who: IdentityArgs,
     #[command(flatten)]
     cluster: Cluster,
-    /// How long to try, over all nodes: 30s, 2m. More than 30s also gives each node more time, as over a slow network.
+    /// The total timeout, across all servers: 30s, 2m. More than 30s also gives each server more time, for slow
+    /// networks.
     #[arg(long, value_name = "TIME", default_value = "30s", env = "FAIRPOST_TIMEOUT", value_parser = span)]
     timeout: Span,
     /// The sealed mail, or the sealed attachment alone; - or nothing for standard input.
@@ -80,23 +81,23 @@ pub(crate) struct Exchange {
 }
 
 /// What [`Exchange`] names, read.
-pub(crate) struct Opened {
+pub(crate) struct LoadedExchange {
     pub(crate) identity: Identity,
-    pub(crate) client: Caching,
+    pub(crate) client: CachingClient,
     pub(crate) mail: SealedMail,
 }
 
 impl Exchange {
     /// Who asks, and the client that asks; the mail is not read. To be called in a Tokio runtime.
-    pub(crate) fn asker(&self) -> anyhow::Result<(Identity, Caching)> {
-        let (identity, trust) = (self.who.load()?, newest::or_cached(self.cluster.load()?));
-        Ok((identity, Caching(Client::new(trust, patience(self.timeout))?)))
+    pub(crate) fn asker(&self) -> anyhow::Result<(Identity, CachingClient)> {
+        let (identity, trust) = (self.who.load()?, trust_cache::or_cached(self.cluster.load()?));
+        Ok((identity, CachingClient(Client::new(trust, patience(self.timeout))?)))
     }
 
     /// Reads all of it. To be called in a Tokio runtime.
-    pub(crate) fn load(&self) -> anyhow::Result<Opened> {
+    pub(crate) fn load(&self) -> anyhow::Result<LoadedExchange> {
         let (identity, client) = self.asker()?;
-        Ok(Opened { identity, client, mail: sealed_mail(&self.mail)? })
+        Ok(LoadedExchange { identity, client, mail: sealed_mail(&self.mail)? })
     }
 
     /// All files that it names.
@@ -105,8 +106,8 @@ impl Exchange {
     }
 }
 
-/// What `--timeout` means: each node gets a sixth of it, but no less than usual, and not so much that a watch would stay with a
-/// silent one.
+/// What `--timeout` means: each server gets a sixth of it, but no less than usual, and not so much that a watch would
+/// stay with a silent one.
 fn patience(timeout: Span) -> Options {
     const MOST: Duration = Duration::from_secs(30);
     let (usual, deadline) = (Options::default(), Duration::from_millis(timeout.millis()));
@@ -133,18 +134,19 @@ pub(crate) fn open(path: &Path) -> anyhow::Result<Box<dyn Read>> {
 /// That at most one of the two is read from standard input: nothing would be left there for the other.
 pub(crate) fn not_both(first: &Path, second: &Path) -> Result<(), Usage> {
     if is_dash(first) && is_dash(second) {
-        let message = "two things can't both come from standard input: give the name of a file for one";
+        let message = "only one input can come from standard input: give a file name for the other";
         return Err(Usage(message.to_owned()));
     }
     Ok(())
 }
 
-/// That a result does not take the place of one of the files that it is made from, by whatever name: there may be no other copy.
+/// That a result does not take the place of one of the files that it is made from, by whatever name: there may be no
+/// other copy.
 pub(crate) fn not_in_place(output: &Path, inputs: &[&Path]) -> Result<(), Usage> {
     let Some(place) = regular(output, io::stdout()) else { return Ok(()) };
     match inputs.iter().find(|input| regular(input, io::stdin()) == Some(place)) {
         Some(input) => Err(Usage(format!(
-            "the result would take the place of {}, which it is made from: write it to another file",
+            "the output would overwrite its input, {}: write it to another file",
             shown(input)
         ))),
         None => Ok(()),
@@ -166,7 +168,8 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
     saved::text(open(path)?).with_context(|| shown(path))
 }
 
-/// Says what the file at `path` is if it is something else than `expected`: that helps more than what is wrong with it as that.
+/// Says what the file at `path` is if it is something else than `expected`: that helps more than what is wrong with it
+/// as that.
 fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     read: Result<T, E>,
     path: &Path,
@@ -182,7 +185,7 @@ fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     if read.is_err()
         && let Some(found) = head().filter(|found| *found != expected)
     {
-        bail!("{}: expected {expected}, and this is {found}", path.display());
+        bail!("{}: expected {expected}, but this is {found}", path.display());
     }
     read.with_context(|| path.display().to_string())
 }
@@ -215,7 +218,7 @@ pub(crate) fn shown(path: &Path) -> String {
 /// Where a result goes.
 #[derive(Debug, Args)]
 pub(crate) struct Output {
-    /// Write to this file instead of standard output: whole, or not at all.
+    /// Write to this file instead of standard output. The file is written atomically.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -225,8 +228,8 @@ impl Output {
         self.output.as_deref().filter(|path| !is_dash(path))
     }
 
-    /// Where the result goes; none is standard output. Complains before anything is done if it can't be written there, or if
-    /// that is one of `inputs`, which it is made from.
+    /// Where the result goes; none is standard output. Complains before anything is done if it can't be written there,
+    /// or if that is one of `inputs`, which it is made from.
     pub(crate) fn find(&self, inputs: &[&Path]) -> anyhow::Result<Option<Destination>> {
         not_in_place(self.file().unwrap_or(Path::new("-")), inputs)?;
         Ok(self.file().map(Destination::find).transpose()?)
@@ -235,7 +238,8 @@ impl Output {
     /// For what no terminal can show: complains before anything is done.
     pub(crate) fn not_to_a_terminal(&self) -> anyhow::Result<()> {
         if self.file().is_none() && io::stdout().is_terminal() {
-            let message = "this is not for a terminal: give --output FILE, or redirect standard output";
+            let message =
+                "refusing to write this to a terminal: give --output FILE, or redirect standard output";
             return Err(Usage(message.to_owned()).into());
         }
         Ok(())
@@ -276,7 +280,8 @@ fn display(text: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs what waits for the network. A name may still be looked up at its end: that can't be broken off, and nobody waits for it.
+/// Runs what waits for the network. A name may still be looked up at its end: that can't be broken off, and nobody
+/// waits for it.
 pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(work);

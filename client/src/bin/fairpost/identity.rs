@@ -17,68 +17,68 @@ use fairpost_proto::terms::Address;
 
 use crate::exit::{Exit, Usage};
 use crate::files::{named, open, shown, write};
-use crate::newest;
 use crate::show::print;
+use crate::trust_cache;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
-    /// Make new keys for an address. A certificate request goes to standard output, or, with --ca, a certificate into
-    /// the identity at once.
+pub(crate) enum Subcommands {
+    /// Create new keys for an address. A certificate request goes to standard output; with --ca, a certificate is
+    /// issued and installed at once.
     #[command(after_help = "Example:\n  fairpost identity new anna@example.org --out anna.id > anna.csr")]
     New {
         /// Your mail address.
         address: String,
-        /// The file for the identity; it must not be there yet.
+        /// The file for the identity; it must not exist.
         #[arg(long, value_name = "FILE", value_parser = named())]
         out: PathBuf,
         /// A development CA, made by `fairpostctl ca init`, that certifies the keys at once.
         #[arg(long, value_name = "DIR", value_parser = named())]
         ca: Option<PathBuf>,
-        /// For how many days, with --ca.
+        /// With --ca: for how many days the certificate is valid.
         #[arg(long, default_value_t = 365, requires = "ca", value_parser = clap::value_parser!(u32).range(1..))]
         days: u32,
-        /// With --ca: the trust file of a cluster that must believe the certificate. Of the one in FAIRPOST_CLUSTER it is only said
-        /// whether it does.
+        /// With --ca: the trust file of a cluster that must trust the certificate. A cluster in FAIRPOST_CLUSTER is
+        /// checked too, but only reported on.
         #[arg(long, value_name = "FILE", requires = "ca", value_parser = named())]
         cluster: Option<PathBuf>,
     },
-    /// Print your card: what others need to write to you. It is public.
+    /// Print your card: your public keys and certificate, which others need to write to you.
     #[command(after_help = "Example:\n  fairpost identity card anna.id > anna.card")]
     Card {
-        /// Your identity.
+        /// Your identity file.
         #[arg(env = "FAIRPOST_IDENTITY", value_parser = named())]
         identity: PathBuf,
     },
-    /// Print a certificate request for the keys that you have: when your certificate ends, a CA issues the next one upon it.
+    /// Print a certificate request (CSR) for your existing keys, to renew your certificate before it expires.
     #[command(after_help = "Example:\n  fairpost identity request anna.id > anna.csr")]
     Request {
-        /// Your identity.
+        /// Your identity file.
         #[arg(env = "FAIRPOST_IDENTITY", value_parser = named())]
         identity: PathBuf,
     },
-    /// Put the certificate that a CA has issued into your identity.
+    /// Install the certificate that a CA has issued in your identity file.
     #[command(
-        after_help = "Examples:\n  fairpost identity install anna.id anna.crt\n  fairpost identity install --cluster \
-                      cluster.trust anna.id anna.cer issuer.cer\n\n\
-                      If the certificate is not taken, the identity keeps the one that it has."
+        after_help = "Examples:\n  fairpost identity install anna.id anna.crt\n  fairpost identity install \
+                      --cluster cluster.trust anna.id anna.cer issuer.cer\n\n\
+                      If the certificate is rejected, the identity keeps its current one."
     )]
     Install {
-        /// The trust file of a cluster that must believe the certificate. Of the one in FAIRPOST_CLUSTER it is only said whether it
-        /// does.
+        /// The trust file of a cluster that must trust the certificate. A cluster in FAIRPOST_CLUSTER is checked too,
+        /// but only reported on.
         #[arg(long, value_name = "FILE", value_parser = named())]
         cluster: Option<PathBuf>,
-        /// Your identity.
+        /// Your identity file.
         #[arg(value_parser = named())]
         identity: PathBuf,
-        /// What the CA sent, in PEM, DER or PKCS #7 and in any order: the certificate and its issuers' up to the trust anchor; - for
-        /// standard input.
+        /// The files from the CA, in PEM, DER or PKCS #7 and in any order: the certificate and its issuers' up to the
+        /// trust anchor; - for standard input.
         #[arg(required = true, value_name = "CERTIFICATE")]
         certificates: Vec<PathBuf>,
     },
     Check(check::Check),
 }
 
-impl Verb {
+impl Subcommands {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let now = fairpost::now();
         match self {
@@ -111,7 +111,7 @@ impl Verb {
                 print(&held.card(now).with_context(|| identity.display().to_string())?)?;
                 // Else its reader would be the first to learn it.
                 if let Some(problem) = held.standing(None, now).problem {
-                    say!("Others will not believe this card: {}. {}.", problem.found, problem.advice);
+                    say!("Others will not trust this card: {}. {}.", problem.found, problem.advice);
                 } else if let Some(Err(why)) =
                     exported_cluster().map(|cluster| check::believed(&held, &cluster, now))
                 {
@@ -137,14 +137,15 @@ impl Verb {
                 }
                 if let Some(before) = certified.address_before {
                     say!(
-                        "The certificate writes the address so, and no longer {before}: make a new card (`fairpost identity card`)."
+                        "The certificate spells the address this way, and no longer as {before}: make a new card \
+                         (`fairpost identity card`)."
                     );
                 }
                 if let Some(issuer) = certified.unproven_issuer {
                     say!(
-                        "Nobody has checked its signature, since the certificate of its issuer, {issuer:?}, was not there. Unless your \
-                         cluster names that authority itself, ask for its certificate, and install that as well. `fairpost identity \
-                         check --cluster FILE {}` tells.",
+                        "Its signature was not verified, because the certificate of its issuer, {issuer:?}, is \
+                         missing. Unless your cluster trusts that CA directly, ask for its certificate, and \
+                         install that as well. To find out, run `fairpost identity check --cluster FILE {}`.",
                         identity.display()
                     );
                 }
@@ -163,7 +164,8 @@ fn read_address(typed: &str) -> Result<Address, Usage> {
     }
     if address.as_str().bytes().any(|byte| byte.is_ascii_uppercase()) {
         say!(
-            "Your authority must certify {address} with these capitals: clusters of level 1 compare it letter by letter."
+            "Your CA must certify {address} with exactly this letter case: clusters at feature level 1 compare \
+             addresses case-sensitively."
         );
     }
     Ok(address)
@@ -177,8 +179,8 @@ fn read_certificates(path: &Path) -> anyhow::Result<CertificateBundle> {
     CertificateBundle::read(&file).with_context(|| shown(path))
 }
 
-/// Takes over the certificate. The cluster that was given must believe it. Of the one in the environment it is only said whether
-/// it does: it is there for other verbs.
+/// Takes over the certificate. The cluster that was given must trust it. Of the one in the environment it is only said
+/// whether it does: it is there for other subcommands.
 fn certify(
     identity: &mut Identity,
     bundle: &CertificateBundle,
@@ -186,15 +188,17 @@ fn certify(
     now: Timestamp,
 ) -> anyhow::Result<Certified> {
     if let Some(cluster) = cluster {
-        return Ok(identity.certify(bundle, Some(&newest::load(cluster)?), now)?);
+        return Ok(identity.certify(bundle, Some(&trust_cache::load(cluster)?), now)?);
     }
     let Some(cluster) = exported_cluster() else { return Ok(identity.certify(bundle, None, now)?) };
-    let why = match newest::load(&cluster) {
+    let why = match trust_cache::load(&cluster) {
         Ok(trust) => match identity.certify(bundle, Some(&trust), now) {
             Err(error @ CertifyError::NotBelieved { .. }) => error.to_string(),
             certified => return Ok(certified?),
         },
-        Err(error) => format!("the cluster was not asked about: {}", crate::exit::text(&error)),
+        Err(error) => {
+            format!("the certificate was not checked against the cluster: {}", crate::exit::text(&error))
+        }
     };
     let certified = identity.certify(bundle, None, now)?;
     say!("FAIRPOST_CLUSTER is {}: {why}.", cluster.display());

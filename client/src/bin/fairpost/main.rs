@@ -1,7 +1,7 @@
 //! `fairpost`: the command of senders, recipients and judges.
 //!
-//! One file for each group of verbs; [`exit`] has the exit codes, [`files`] how arguments become keys, mails and
-//! clients, [`show`] how things are shown. The verbs are thin: what they do is in the library.
+//! One file for each group of subcommands; [`exit`] has the exit codes, [`files`] loads keys, mails and clients,
+//! [`show`] formats the output. The subcommands are thin: what they do is in the library.
 
 /// Says something on standard error. If nobody reads it, there is nobody to tell: `eprintln!` would panic.
 macro_rules! say {
@@ -11,21 +11,21 @@ macro_rules! say {
     }};
 }
 
-mod ask;
 mod demo;
+mod duration;
 mod exit;
 mod files;
 mod identity;
-mod judge;
-mod newest;
 mod pdf;
 mod post;
-mod read;
+mod query;
+mod receive;
+mod seal;
 mod shell;
 mod show;
-mod span;
+mod trust_cache;
+mod verify;
 mod watch;
-mod write;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -40,7 +40,7 @@ use exit::Exit;
 #[derive(Debug, Parser)]
 #[command(name = "fairpost", version, after_help = format!("Start here:\n  fairpost demo\n\n{}", exit::HELP))]
 pub(crate) struct Arguments {
-    /// Say on standard error what is going on.
+    /// Log what is going on to standard error.
     #[arg(short, long, global = true)]
     verbose: bool,
     #[command(subcommand)]
@@ -49,19 +49,19 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make keys, get them certified, hand out a card.
+    /// Create keys, get them certified, and print your card (public keys) for senders.
     #[command(subcommand)]
-    Identity(identity::Verb),
-    Seal(write::Seal),
-    Show(read::Show),
-    Open(read::Open),
-    Refuse(read::Refuse),
+    Identity(identity::Subcommands),
+    Seal(seal::Seal),
+    Show(receive::Show),
+    Open(receive::Open),
+    Refuse(receive::Refuse),
     Post(post::Post),
-    Withdraw(ask::Withdraw),
-    Status(ask::Status),
+    Withdraw(query::Withdraw),
+    Status(query::Status),
     Watch(watch::Watch),
-    Proof(ask::MakeProof),
-    Verify(judge::Verify),
+    Proof(query::MakeProof),
+    Verify(verify::Verify),
     Demo(demo::Demo),
     Completions(shell::Completions),
     Man(shell::Man),

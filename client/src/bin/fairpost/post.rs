@@ -1,4 +1,4 @@
-//! `fairpost post`: by when a mail was posted, whatever becomes of it.
+//! `fairpost post`: gets proof of when a mail was posted, whatever its verdict.
 
 use std::path::Path;
 
@@ -10,24 +10,26 @@ use fairpost::{Client, PostingProof, SealedMail, Trust, client};
 use fairpost_proto::posting::Posted;
 use serde::Serialize;
 
-use crate::ask::load_header;
 use crate::exit::Exit;
 use crate::files::{Exchange, Output, block_on, write};
-use crate::newest::Caching;
 use crate::pdf::Pdf;
+use crate::query::load_header;
 use crate::show::{VERSION, names, table};
+use crate::trust_cache::CachingClient;
 
-/// Get the proof of when you posted a mail: for notices whose day counts, accepted or not.
+/// Get proof of when you posted a mail, accepted or not: for notices where the date of sending counts.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  fairpost post --identity anna.id --cluster cluster.trust --output posting sealed.eml\n\n\
-                  Run it when you send the mail, or let `fairpost seal --post` do it. It proves that the mail existed then, for whom it is and by whom, \
-                  and not that it arrived. `fairpost verify` judges it, with --mail also whether a mail is the one that was posted."
+    after_help = "Example:\n  fairpost post --identity anna.id --cluster cluster.trust --output posting \
+                  sealed.eml\n\n\
+                  Run it when you send the mail, or let `fairpost seal --post` do it. It proves that the mail \
+                  existed then, and who sent it to whom, but not that it arrived. `fairpost verify` verifies it, \
+                  and with --mail also checks that a mail is the one that was posted."
 )]
 pub(crate) struct Post {
     #[command(flatten)]
     exchange: Exchange,
-    /// Make a certificate of posting that people can read, as a PDF with the proof inside.
+    /// Write a human-readable certificate of posting: a PDF with the proof embedded.
     #[arg(long)]
     pdf: bool,
     #[command(flatten)]
@@ -59,7 +61,7 @@ impl Post {
 /// Has a mail's posting confirmed, and writes the proof to this file.
 pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: &Path) -> anyhow::Result<()> {
     let (proof, posted) = block_on(async {
-        let client = Caching(Client::new(trust.clone(), client::Options::default())?);
+        let client = CachingClient(Client::new(trust.clone(), client::Options::default())?);
         prove(&client, identity, mail).await
     })?;
     write(Some(Destination::find(path)?), &mut proof.to_bytes().as_slice())?;
@@ -78,12 +80,12 @@ async fn prove(
 }
 
 fn tell(posted: &Posted) {
-    say!("Posted by {}, as {} confirm.", posted.time, names(&posted.witnesses));
+    say!("Posted by {}, confirmed by {}.", posted.time, names(&posted.witnesses));
 }
 
-/// The JSON form of `fairpost verify` for a proof of posting; null where it does not hold.
+/// The JSON form of `fairpost verify` for a proof of posting; null where it does not verify.
 #[derive(Debug, Serialize)]
-pub(crate) struct Sheet {
+pub(crate) struct PostingReport {
     version: u32,
     valid: bool,
     claim: &'static str,
@@ -98,7 +100,7 @@ pub(crate) struct Sheet {
     witnesses: Vec<String>,
 }
 
-impl Sheet {
+impl PostingReport {
     pub(crate) fn new(posted: Option<&Posted>) -> Self {
         Self {
             version: VERSION,
@@ -123,7 +125,7 @@ impl Sheet {
             return table(&[("Posted", "not proved".to_owned())]);
         };
         table(&[
-            ("Posted", format!("by {posted}: that says nothing of what became of the mail")),
+            ("Posted", format!("by {posted}: this says nothing about the mail's outcome")),
             ("From", from.clone()),
             ("To", to.clone()),
             ("Exchange", exchange.clone()),

@@ -11,8 +11,7 @@ use crate::files::named;
 use crate::show::print;
 
 /// What the manual says of variables that belong to no option.
-const ENVIRONMENT: &str =
-    "TMPDIR names the folder where long mails are kept while they are sealed and opened [default: /tmp].";
+const ENVIRONMENT: &str = "TMPDIR names the directory where large mails are buffered while they are sealed and opened [default: /tmp].";
 
 /// Print completions for a shell.
 #[derive(Debug, Args)]
@@ -31,11 +30,11 @@ impl Completions {
     }
 }
 
-/// Write a man page for each verb.
+/// Write a man page for each subcommand.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost man --out /usr/local/share/man/man1")]
 pub(crate) struct Man {
-    /// The folder for the pages.
+    /// The directory for the pages.
     #[arg(long, value_name = "DIR", value_parser = named())]
     out: PathBuf,
 }

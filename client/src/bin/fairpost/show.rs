@@ -1,4 +1,4 @@
-//! How things are shown: as a table for people, or as JSON for programs (stable, with a version).
+//! The output format: a table for people, or JSON for programs (stable and versioned).
 
 use std::io::{self, ErrorKind, Write as _};
 
@@ -10,10 +10,10 @@ use serde::Serialize;
 /// The version of all JSON forms here.
 pub(crate) const VERSION: u32 = 1;
 
-/// How to show something.
+/// The output format.
 #[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct Form {
-    /// How to show it. The JSON form is stable, and has a version.
+pub(crate) struct OutputFormat {
+    /// The output format. The JSON form is stable and versioned.
     #[arg(short = 'o', long = "format", value_enum, default_value_t)]
     format: Format,
 }
@@ -25,7 +25,7 @@ enum Format {
     Json,
 }
 
-impl Form {
+impl OutputFormat {
     /// Prints `value`, as JSON or as `table` has it.
     pub(crate) fn print<T: Serialize>(
         self,
@@ -61,7 +61,7 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
 
 /// What a sealed mail says about itself.
 #[derive(Debug, Serialize)]
-pub(crate) struct Letter {
+pub(crate) struct MailSummary {
     version: u32,
     exchange: String,
     cluster: String,
@@ -71,7 +71,7 @@ pub(crate) struct Letter {
     created: String,
     expires: String,
     size: u64,
-    /// Whether an anchor of the cluster vouches for the sender; none if that was not checked.
+    /// Whether an anchor of the cluster certifies the sender; none if that was not checked.
     pub(crate) sender_vouched_for: Option<bool>,
     /// Why it was not.
     #[serde(skip)]
@@ -83,7 +83,7 @@ pub(crate) struct Letter {
     pub(crate) too_late: Option<String>,
 }
 
-impl Letter {
+impl MailSummary {
     pub(crate) fn of(mail: &SealedMail) -> Self {
         let terms = mail.terms();
         Self {
@@ -109,8 +109,8 @@ impl Letter {
             _ => "the recipient and the sender, once it is released; never the cluster",
         };
         let sender = match self.sender_vouched_for {
-            Some(true) => "vouched for by an authority that the cluster names".to_owned(),
-            Some(false) => "NOT vouched for: do not rely on the name".to_owned(),
+            Some(true) => "certified by a CA that the cluster trusts".to_owned(),
+            Some(false) => "NOT certified by a trusted CA: do not rely on the name".to_owned(),
             None => format!("not checked: {}", self.not_checked),
         };
         let mut rows = vec![

@@ -11,22 +11,22 @@ use serde::Serialize;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
-use crate::ask::load_header;
 use crate::exit::Exit;
 use crate::files::{Exchange, block_on};
-use crate::show::{Form, VERSION, meaning, word};
+use crate::query::load_header;
+use crate::show::{OutputFormat, VERSION, meaning, word};
 
-/// Wait for the verdict on a mail that you sent or got, and show it as soon as there is one.
+/// Wait for the verdict on a mail that you sent or received, and show it as soon as there is one.
 ///
-/// It goes on while servers come and go. It ends without a verdict when none can be reached for as long as --timeout
-/// says, or when nobody reads its output any more.
+/// It keeps waiting when servers fail or restart. It exits without a verdict when none can be reached for as long as
+/// --timeout says, or when nobody reads its output any more.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost watch --identity anna.id --cluster cluster.trust sealed.eml")]
 pub(crate) struct Watch {
     #[command(flatten)]
     exchange: Exchange,
     #[command(flatten)]
-    form: Form,
+    form: OutputFormat,
 }
 
 /// The JSON form of an event.
@@ -91,8 +91,8 @@ impl Watch {
     }
 }
 
-/// Waits until nobody reads standard output any more, as when `head` has seen enough. For ever if it is neither pipe nor
-/// socket.
+/// Waits until nobody reads standard output any more, as when `head` has seen enough. For ever if it is neither pipe
+/// nor socket.
 async fn unread() {
     let output = io::stdout().as_fd().try_clone_to_owned();
     let Ok(output) = output.and_then(pipe::Sender::from_owned_fd_unchecked) else {

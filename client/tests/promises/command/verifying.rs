@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_proto::misconduct::{Act, Misconduct};
+use fairpost_proto::misconduct::{Equivocation, Misconduct};
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
 
@@ -69,9 +69,9 @@ fn verify_says_which_file_is_no_proof_and_why() {
     desk.write("damaged", &desk.read("proof")[..100]);
     desk.write("empty", b"");
     for (name, why) in [
-        ("empty", "it is empty: `fairpost proof` wrote nothing"),
-        ("sealed.eml", "this is no proof. The sealed mail goes after --mail"),
-        ("cluster.trust", "this is no proof."),
+        ("empty", "the file is empty: `fairpost proof` wrote nothing"),
+        ("sealed.eml", "this is not a proof. The sealed mail goes after --mail"),
+        ("cluster.trust", "this is not a proof."),
         ("damaged", "proof: the bytes end at"),
     ] {
         let refused = desk.run(&format!("verify --cluster cluster.trust {name}"));
@@ -95,7 +95,7 @@ fn verify_says_which_server_contradicted_itself() {
     let (_, member) = trust.view().member_by_key(*guilty.signer()).unwrap();
     let name = member.name.clone();
     let write = |first, second| {
-        let act = Act::Roots(Box::new([first, second]));
+        let act = Equivocation::Roots(Box::new([first, second]));
         desk.write("act", &Misconduct::new(trust.clone(), act).to_bytes());
     };
     write(guilty.clone(), vote(Verdict::Withdrawn));

@@ -63,13 +63,13 @@ impl Connection {
         self.port
     }
 
-    /// Notes that a request has come. It is under way until what this gives is dropped; a connection with none under
-    /// way for long is cut.
-    pub fn begin(self: &Arc<Self>) -> UnderWay {
+    /// Notes that a request has come. It is in progress until what this gives is dropped; a connection with none in
+    /// progress for long is cut.
+    pub fn begin(self: &Arc<Self>) -> InFlightGuard {
         let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open += 1;
         usage.begun = true;
-        UnderWay(Arc::clone(self))
+        InFlightGuard(Arc::clone(self))
     }
 
     /// Notes that a request that came over this connection was signed by `key`, and the signature holds.
@@ -94,7 +94,7 @@ impl Connection {
         !self.proven.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Ends the connection at once, with all that is under way on it.
+    /// Ends the connection at once, with all that is in progress on it.
     pub fn cut(&self) {
         self.cut.store(true, Ordering::Relaxed);
         self.driver.wake();
@@ -122,11 +122,11 @@ impl Connection {
     }
 }
 
-/// A request that is under way.
+/// A request that is in progress.
 #[derive(Debug)]
-pub struct UnderWay(Arc<Connection>);
+pub struct InFlightGuard(Arc<Connection>);
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         let mut usage = self.0.usage.lock().unwrap_or_else(PoisonError::into_inner);
         usage.open = usage.open.saturating_sub(1);

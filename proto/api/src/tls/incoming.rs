@@ -21,17 +21,17 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
+use super::concurrency::{ConcurrencyLimit, ConnectionSlot, Connections, Source};
 use super::connection::Connection;
 use super::peer::{Error, PeerCertificate};
-use super::places::{Connections, Places, Seat, Source};
-use super::portions::Portions;
+use super::yielding::YieldingReader;
 
 /// How long to wait when the system has no file or no memory for a connection: none of them tells when it has.
 const EXHAUSTED: Duration = Duration::from_millis(100);
 /// How many bytes of a stranger's connection are read before others are let in.
 const PORTION: usize = 8 * 1024;
-/// How long, in milliseconds, a peer may take nothing of what is sent to it. The system looks after that: where nothing can be sent, no ping
-/// finds out.
+/// How long, in milliseconds, a peer may take nothing of what is sent to it. The system looks after that: where nothing
+/// can be sent, no ping finds out.
 #[cfg(target_os = "linux")]
 const SILENCE: u32 = 30_000;
 
@@ -40,7 +40,7 @@ const SILENCE: u32 = 30_000;
 pub struct IncomingOptions {
     /// How long a handshake may take. 5 s.
     pub handshake_timeout: Duration,
-    /// How many handshakes may be under way; at least 1. One more, and the oldest gives way: a flood of silent
+    /// How many handshakes may be in progress; at least 1. One more, and the oldest gives way: a flood of silent
     /// connections then costs its sender more than a honest client, which is done in a round trip or two. 512.
     pub max_handshakes: usize,
     /// How many of them may come from one [`Source`]; one more, and the oldest of that source gives way. 64.
@@ -49,7 +49,7 @@ pub struct IncomingOptions {
     pub max_connections: usize,
     /// How many of them may come from one [`Source`]. 128.
     pub max_connections_per_source: usize,
-    /// How many connections each of those may have that are [`Known`]: they count for nothing else. 64.
+    /// How many connections each of those may have that are [`IsKnownPeer`]: they count for nothing else. 64.
     pub max_connections_per_known: usize,
     /// How long a stranger's connection may stay after its handshake without a request. 10 s.
     pub first_request: Duration,
@@ -73,7 +73,7 @@ impl Default for IncomingOptions {
 }
 
 /// Tells whether a certificate's holder is somebody whom strangers must not keep out: a member, an operator.
-pub type Known = Arc<dyn Fn(&PeerCertificate) -> bool + Send + Sync>;
+pub type IsKnownPeer = Arc<dyn Fn(&PeerCertificate) -> bool + Send + Sync>;
 
 /// Who is at the other end. A service finds it with `request.extensions().get::<ConnectInfo>()`.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ pub struct ConnectInfo {
 
 /// Connections with a finished handshake, for tonic's `serve_with_incoming_shutdown`.
 ///
-/// The configuration is read anew for each connection, so that storing another one in the `ArcSwap` changes the
+/// The configuration is read again for each connection, so that storing another one in the `ArcSwap` changes the
 /// certificate without a restart. What goes wrong with one connection ends that connection, and is logged at level
 /// debug; this stream never ends and yields no error. Dropping it closes the listener and all unfinished handshakes.
 pub struct Incoming {
@@ -108,7 +108,7 @@ impl Incoming {
         listener: TcpListener,
         config: Arc<ArcSwap<ServerConfig>>,
         options: IncomingOptions,
-        known: Known,
+        known: IsKnownPeer,
     ) -> Self {
         Self::of_listeners(stream::iter([listener]), config, options, known)
     }
@@ -118,11 +118,11 @@ impl Incoming {
         listeners: impl Stream<Item = TcpListener> + Send + 'static,
         config: Arc<ArcSwap<ServerConfig>>,
         options: IncomingOptions,
-        known: Known,
+        known: IsKnownPeer,
     ) -> Self {
         let connections = Connections {
-            strangers: Places::new(options.max_connections_per_source, options.max_connections),
-            known: Places::new(options.max_connections_per_known, usize::MAX),
+            strangers: ConcurrencyLimit::new(options.max_connections_per_source, options.max_connections),
+            known: ConcurrencyLimit::new(options.max_connections_per_known, usize::MAX),
             handshakes: Arc::default(),
             refused: Arc::default(),
         };
@@ -171,16 +171,16 @@ struct Acceptor {
 #[derive(Clone)]
 struct Seating {
     options: IncomingOptions,
-    known: Known,
+    known: IsKnownPeer,
     connections: Connections,
 }
 
 impl Seating {
-    fn seat(&self, source: Source, peer: Option<&PeerCertificate>) -> Option<Seat> {
+    fn seat(&self, source: Source, peer: Option<&PeerCertificate>) -> Option<ConnectionSlot> {
         let key: Option<KeyId> = peer.filter(|peer| (self.known)(peer)).map(PeerCertificate::identity_key_id);
         let seat = match key {
-            Some(key) => self.connections.known.take(key).map(Seat::Known),
-            None => self.connections.strangers.take(source).map(Seat::Of),
+            Some(key) => self.connections.known.take(key).map(ConnectionSlot::Known),
+            None => self.connections.strangers.take(source).map(ConnectionSlot::Of),
         };
         if seat.is_none() {
             self.connections.refused.fetch_add(1, Ordering::Relaxed);
@@ -224,7 +224,7 @@ impl Acceptor {
                     None
                 }
                 Err(_elapsed) => {
-                    tracing::debug!(%remote_addr, ?limit, "TLS handshake took too long");
+                    tracing::debug!(%remote_addr, ?limit, "TLS handshake timed out");
                     None
                 }
             }
@@ -255,14 +255,14 @@ impl Acceptor {
         };
         let oldest = full.and_then(|full| self.unfinished.iter().position(|(of, _)| *of == full));
         if let Some((source, oldest)) = oldest.and_then(|place| self.unfinished.remove(place)) {
-            tracing::debug!(%source, "too many handshakes under way, the oldest gives way");
+            tracing::debug!(%source, "too many TLS handshakes in progress, dropping the oldest");
             self.seating.connections.refused.fetch_add(1, Ordering::Relaxed);
             oldest.abort();
         }
     }
 }
 
-/// Counts a handshake while it is under way.
+/// Counts a handshake while it is in progress.
 struct Handshake(Arc<AtomicU64>);
 
 impl Handshake {
@@ -295,14 +295,14 @@ async fn shake_hands(
         .transpose()
         .map_err(|error: Error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     let seat = seating.seat(remote_addr.ip().into(), peer.as_deref());
-    let seat = seat.ok_or_else(|| io::Error::other("too many connections are open, this one is closed"))?;
+    let seat = seat.ok_or_else(|| io::Error::other("too many open connections, closing this one"))?;
     let options = seating.options;
-    let cut = matches!(seat, Seat::Of(_)).then(|| Cut {
+    let cut = matches!(seat, ConnectionSlot::Of(_)).then(|| Cut {
         first: options.first_request,
         next: options.idle,
         look: Box::pin(sleep(options.first_request)),
     });
-    let stream = Portions::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
+    let stream = YieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port) };
     Ok(TlsStream { stream, info, cut, _seat: seat })
 }
@@ -336,12 +336,12 @@ fn of_one_connection(error: &io::Error) -> bool {
 
 /// A connection with a finished handshake.
 pub struct TlsStream {
-    stream: Portions<tokio_rustls::server::TlsStream<TcpStream>>,
+    stream: YieldingReader<tokio_rustls::server::TlsStream<TcpStream>>,
     info: ConnectInfo,
     /// None for whom the server knows: those may be silent, and are found dead by pings.
     cut: Option<Cut>,
     /// Its place among the connections that may be open.
-    _seat: Seat,
+    _seat: ConnectionSlot,
 }
 
 impl TlsStream {
@@ -349,12 +349,12 @@ impl TlsStream {
     fn may_go_on(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let Self { cut, info, .. } = self;
         if info.connection.poll_cut(context).is_ready() {
-            tracing::debug!(remote_addr = %info.remote_addr, "a connection that asks for too much is cut");
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "too much was asked for"));
+            tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that exceeded its request limit");
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the request limit was exceeded"));
         }
         if cut.as_mut().is_some_and(|cut| cut.poll(&info.connection, context).is_ready()) {
-            tracing::debug!(remote_addr = %info.remote_addr, "a connection without a request is cut");
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "no request came"));
+            tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that sent no request");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "no request arrived"));
         }
         Ok(())
     }

@@ -5,12 +5,12 @@ use fairpost_proto::approval::{Approval, ApprovedProposal};
 use fairpost_proto::binding::Binding;
 use fairpost_proto::card::{self, Card};
 use fairpost_proto::ceremony::{
-    self, Action, Ceremony, Kept, Kind, Message, NewShares, ResharingTranscript, Transcript,
+    self, Action, Ceremony, Kind, MemberSecrets, Message, NewShares, ResharingTranscript, Transcript,
 };
 use fairpost_proto::chain::{Anchor, Chain, key_id};
 use fairpost_proto::change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed, Signer};
-use fairpost_proto::entry::{self, Command, Demand, Entry, Head};
+use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::escrow::{Escrow, KeyPart};
 use fairpost_proto::evidence::{self, Answer, Nro, Nrr, Refusal, Withdrawal};
@@ -293,7 +293,7 @@ fn what_is_said_and_kept_in_a_key_ceremony() {
         }))
         .seed(said(Kind::Dealing)),
         target(Target::one_encoding("ceremony-kept", |bytes| {
-            Kept::parse(bytes).map(|kept| kept.to_bytes().to_vec())
+            MemberSecrets::parse(bytes).map(|kept| kept.to_bytes().to_vec())
         }))
         .seed(kept.to_bytes().to_vec()),
         Target::one_encoding("proposal", |bytes| {
@@ -343,7 +343,7 @@ fn what_comes_before_and_after_a_resharing() {
         }))
         .seed(transcript),
         heavy(Target::one_encoding("resharing-kept", |bytes| {
-            Kept::parse(bytes).map(|kept| kept.to_bytes().to_vec())
+            MemberSecrets::parse(bytes).map(|kept| kept.to_bytes().to_vec())
         }))
         .seed(vectors::kept_in_resharing().to_bytes().to_vec()),
     ]);
@@ -398,7 +398,8 @@ fn what_the_cluster_keeps_and_hands_out() {
     let world = world();
     let nro = world.nro(|_| {});
     let evidence = world.answer(Verdict::Refused, &nro);
-    let command = Command::Party(Demand { verdict: Verdict::Refused, nro: nro.bytes().to_vec(), evidence });
+    let command =
+        Command::Party(PartyCommand { verdict: Verdict::Refused, nro: nro.bytes().to_vec(), evidence });
     let records = |target: Target| target.places(FILES);
     run(vec![
         records(Target::one_encoding("leaf", |bytes| Leaf::parse(bytes).map(|leaf| leaf.to_bytes())))
@@ -478,7 +479,15 @@ fn what_an_auditor_reads() {
         .places(&["in record "]),
         Target::new("verify-evidence-log", found)
             .seed(whole)
-            .places(&["in record ", "it is of ", "order: ", "tree: ", "votes: ", "statements: "])
+            .places(&[
+                "in record ",
+                "it is of ",
+                "the log is from ",
+                "order: ",
+                "tree: ",
+                "votes: ",
+                "statements: ",
+            ])
             .places(&["acknowledgements: ", "token: ", "once: ", "end: "])
             .memory(24, 2 << 20),
     ]);

@@ -12,20 +12,20 @@ use serde::Serialize;
 
 use crate::exit::Exit;
 use crate::files::{block_on, named};
-use crate::newest;
-use crate::show::{Form, VERSION, table};
+use crate::show::{OutputFormat, VERSION, table};
+use crate::trust_cache;
 
-/// Say whose an identity is, until when, whether a cluster believes it, and what to do if it does not.
+/// Show an identity's owner and expiry, whether a cluster trusts it, and what to do if it does not.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost identity check --cluster cluster.trust anna.id\n\n\
-    Exit codes: 0 all is well, 1 error, 4 others do not believe it, 64 wrong usage.")]
+                        Exit codes: 0 valid, 1 error, 4 the identity is not trusted, 64 wrong usage.")]
 pub(crate) struct Check {
-    /// The cluster's trust file: to see whether it believes the identity.
+    /// The cluster's trust file, to check whether the cluster trusts the identity.
     #[arg(long, value_name = "FILE", env = "FAIRPOST_CLUSTER", value_parser = named())]
     cluster: Option<PathBuf>,
     #[command(flatten)]
-    form: Form,
-    /// Your identity.
+    form: OutputFormat,
+    /// Your identity file.
     #[arg(env = "FAIRPOST_IDENTITY", value_parser = named())]
     identity: PathBuf,
 }
@@ -33,9 +33,9 @@ pub(crate) struct Check {
 impl Check {
     pub(crate) fn run(self, now: Timestamp) -> anyhow::Result<Exit> {
         let identity = Identity::load(&self.identity).with_context(|| self.identity.display().to_string())?;
-        let trust = self.cluster.as_deref().map(newest::load).transpose()?;
+        let trust = self.cluster.as_deref().map(trust_cache::load).transpose()?;
         let mut report = Report::new(&identity, trust.as_ref(), identity.standing(trust.as_ref(), now));
-        if let Some(trust) = trust.filter(|_| report.believed == Some(true) && !newest::is_offline()) {
+        if let Some(trust) = trust.filter(|_| report.believed == Some(true) && !trust_cache::is_offline()) {
             block_on(report.check_revocation(&identity, trust))?;
         }
         self.form.print(&report, Report::table)?;
@@ -43,13 +43,13 @@ impl Check {
     }
 }
 
-/// That the cluster believes an identity; else why not, and what to do.
+/// That the cluster trusts an identity; else why not, and what to do.
 pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> Result<(), String> {
-    let Ok(trust) = newest::load(cluster) else { return Ok(()) };
+    let Ok(trust) = trust_cache::load(cluster) else { return Ok(()) };
     match identity.standing(Some(&trust), now).problem {
         None => Ok(()),
         Some(problem) => Err(format!(
-            "The cluster of {} will not believe this: {}. {}.",
+            "The cluster of {} will not trust this: {}. {}.",
             cluster.display(),
             problem.found,
             problem.advice
@@ -60,7 +60,8 @@ pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> R
 /// What clusters of level 1 make of a certificate that all later ones take.
 pub(super) fn level_1(why: &str) -> String {
     format!(
-        "a cluster of level 1 refuses the certificate ({why}): ask its operators whether it has been raised to level 2"
+        "a cluster at feature level 1 refuses the certificate ({why}): ask its operators whether it has been \
+         raised to level 2"
     )
 }
 
@@ -105,7 +106,7 @@ impl Report {
     }
 
     async fn check_revocation(&mut self, identity: &Identity, trust: Trust) -> anyhow::Result<()> {
-        let options = Options { deadline: newest::PATIENCE, ..Options::default() };
+        let options = Options { deadline: trust_cache::PATIENCE, ..Options::default() };
         let Ok(revocation) = Client::new(trust, options)?.revocation(identity).await else { return Ok(()) };
         self.revoked = Some(revocation.is_some());
         if let Some(revoked) = revocation {
@@ -121,8 +122,8 @@ impl Report {
 
     fn table(&self) -> String {
         let cluster = match (self.believed, &self.cluster) {
-            (Some(true), Some(cluster)) => format!("{cluster} believes it"),
-            (_, Some(cluster)) => format!("{cluster} does NOT believe it"),
+            (Some(true), Some(cluster)) => format!("{cluster} trusts it"),
+            (_, Some(cluster)) => format!("{cluster} does NOT trust it"),
             (_, None) => "not checked: give --cluster to check it".to_owned(),
         };
         let missing = || "no certificate yet".to_owned();
@@ -138,7 +139,7 @@ impl Report {
         if self.believed == Some(true) && self.revoked.is_none() {
             rows.push((
                 "Revocation",
-                "not checked: that takes an answer from the cluster's servers".to_owned(),
+                "not checked: this requires an answer from the cluster's servers".to_owned(),
             ));
         }
         rows.extend(self.problem.iter().map(|problem| ("Wrong", problem.clone())));

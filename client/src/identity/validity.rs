@@ -1,0 +1,97 @@
+//! Whether an identity is valid at a given time, and trusted by a cluster.
+
+use fairpost_proto::chain::{self, Chain};
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::level::Level;
+use fairpost_proto::trust::Trust;
+
+use super::{Identity, advice};
+use crate::certificates::{is_signed_with_rsa, path};
+
+/// Whether others trust an identity, and what its owner can do where they don't.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Standing {
+    /// Its certificate; none if it has none yet.
+    pub certificate: Option<Summary>,
+    /// Whether the cluster trusts it; none if no cluster was asked about.
+    pub believed: Option<bool>,
+    /// What is wrong; none if all is well.
+    pub problem: Option<Problem>,
+    /// Why clusters of level 1 refuse it, though all is well by today's rules; none if they take it, too.
+    pub refused_at_level_1: Option<String>,
+}
+
+/// The main fields of a person's certificate.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Summary {
+    /// Who issued it (RFC 4514).
+    pub issuer: String,
+    /// From when on it and those above it are valid.
+    pub not_before: Timestamp,
+    /// Until when.
+    pub not_after: Timestamp,
+}
+
+/// What is wrong, and what to do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Problem {
+    /// What is wrong.
+    pub found: String,
+    /// What the identity's owner can do.
+    pub advice: String,
+}
+
+impl Identity {
+    /// Whether others trust this identity at `now`: those who trust `cluster`, if it is given.
+    pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Standing {
+        let Some(chain) = &self.chain else {
+            let problem = Problem {
+                found: "it has no certificate yet".to_owned(),
+                advice: "Send a CA the request from `fairpost identity request`, and install the certificate with \
+                         `fairpost identity install`"
+                    .to_owned(),
+            };
+            let believed = cluster.map(|_| false);
+            return Standing {
+                certificate: None,
+                believed,
+                problem: Some(problem),
+                refused_at_level_1: None,
+            };
+        };
+        let address = self.address.as_str();
+        let judge = |level| match cluster {
+            Some(cluster) => chain.verify_at(level, cluster.view().anchors(), address, now),
+            None => path::check_links(level, chain, address, now),
+        };
+        let judged = judge(Level::NEWEST);
+        let refused_at_level_1 = match (&judged, judge(Level::FIRST)) {
+            (Ok(()), Err(problem)) => Some(problem.to_string()),
+            // Without the issuer's certificate nobody has tried the last signature.
+            (Ok(()), Ok(())) if chain.certificates().last().is_some_and(|last| is_signed_with_rsa(last)) => {
+                Some("its issuer signs with RSA".to_owned())
+            }
+            _ => None,
+        };
+        let issuer = own(chain).and_then(|own| path::issuer(&own, address, own.not_before()));
+        let certificate = Summary {
+            issuer: issuer.unwrap_or_default(),
+            not_before: chain.not_before(),
+            not_after: chain.not_after(),
+        };
+        let believed = cluster.map(|_| judged.is_ok());
+        let problem = judged.err().map(|problem| Problem {
+            found: problem.to_string(),
+            advice: advice::for_problem(&problem).to_owned(),
+        });
+        Standing { certificate: Some(certificate), believed, problem, refused_at_level_1 }
+    }
+}
+
+/// The identity's certificate alone.
+fn own(chain: &Chain) -> Result<Chain, chain::Error> {
+    Chain::parse(chain.certificates().iter().take(1).cloned().collect())
+}

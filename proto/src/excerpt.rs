@@ -1,0 +1,84 @@
+//! Excerpts of untrusted input for error messages: long enough to recognize it, however long it is. They contain no
+//! terminal control characters: what is not escaped by `Debug` goes through [`plain`].
+
+use core::fmt::{self, Display, Write};
+
+/// So many characters.
+const LENGTH: usize = 80;
+
+/// The beginning of some bytes.
+pub(crate) fn bytes(bytes: &[u8]) -> String {
+    let start = bytes.get(..LENGTH).unwrap_or(bytes);
+    text(&String::from_utf8_lossy(start))
+}
+
+/// The beginning of a text.
+pub(crate) fn text(text: &str) -> String {
+    text.chars().take(LENGTH).collect()
+}
+
+/// The beginning of what a value is written as. The rest is not written at all, which can take a while, nor is what
+/// comes behind a part that can't be. Nothing in it steers a terminal.
+pub(crate) fn start(value: &impl Display) -> String {
+    let mut start = Start(String::new());
+    let _ = write!(start, "{value}");
+    plain(&start.0)
+}
+
+/// Takes no more once it has enough.
+struct Start(String);
+
+impl Write for Start {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        self.0.push_str(text);
+        // A character has up to four bytes.
+        if self.0.len() < 4 * LENGTH { Ok(()) } else { Err(fmt::Error) }
+    }
+}
+
+/// The beginning of a text, for an error that shows it as it is.
+pub(crate) fn plain(text: &str) -> String {
+    text.chars().take(LENGTH).map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
+}
+
+/// The first of several texts, and how many more there are.
+pub(crate) fn list(texts: &[String]) -> Vec<String> {
+    let mut shown: Vec<String> = texts.iter().take(4).map(|each| text(each)).collect();
+    if texts.len() > shown.len() {
+        shown.push(format!("and {} more", texts.len() - shown.len()));
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_long_is_cut_and_what_is_short_is_whole() {
+        assert_eq!(text("äöü"), "äöü");
+        assert_eq!(text(&"ä".repeat(1000)).chars().count(), LENGTH);
+        assert_eq!(plain("\x1b[2J\0ä"), "\u{FFFD}[2J\u{FFFD}ä");
+        assert_eq!(bytes(&[b'a'; 1000]).len(), LENGTH);
+        let many: Vec<String> = (0..9).map(|number| number.to_string()).collect();
+        assert_eq!(list(&many), ["0", "1", "2", "3", "and 5 more"]);
+        assert_eq!(list(&many[..4]), ["0", "1", "2", "3"]);
+    }
+
+    #[test]
+    fn what_has_no_end_is_written_up_to_its_beginning() {
+        struct Endless;
+
+        impl Display for Endless {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                loop {
+                    f.write_str("ä")?;
+                }
+            }
+        }
+
+        assert_eq!(start(&Endless), "ä".repeat(LENGTH));
+        assert_eq!(start(&"äöü"), "äöü");
+        assert_eq!(start(&"CN=\u{9b}2J\x1b"), "CN=\u{FFFD}2J\u{FFFD}");
+    }
+}
