@@ -36,7 +36,7 @@ const SHOWN: usize = 600;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("there is no configuration at {0}; `fairpostctl init` makes one")]
+    #[error("there is no configuration at {0}; `fairpostctl init` creates one")]
     Missing(PathBuf),
     /// It can't be reached, which says nothing of whether there is one.
     #[error("the configuration {path} can't be read: {source}")]
@@ -277,8 +277,8 @@ impl Limits {
         let requests_per_connection = self.requests_per_connection;
         if requests_per_connection < LEAST_REQUESTS {
             return Err(format!(
-                "limits.requests_per_connection is {requests_per_connection}; expected {LEAST_REQUESTS} or more, which the other \
-                 members' connections need as well"
+                "limits.requests_per_connection is {requests_per_connection}; expected {LEAST_REQUESTS} or more, \
+                 because connections between members need that many"
             ));
         }
         let all = serde_json::to_value(self).map_err(|error| error.to_string())?;
@@ -295,7 +295,7 @@ impl Limits {
         for ((whole, bound), (part, found)) in parts.iter().zip(parts.iter().skip(1)) {
             if found > bound {
                 return Err(format!(
-                    "limits.{part} is {found}; expected at most limits.{whole} ({bound}), which it is a part of"
+                    "limits.{part} is {found}; expected at most limits.{whole} ({bound}), which includes it"
                 ));
             }
         }
@@ -331,7 +331,7 @@ fn default_share() -> PathBuf {
 pub fn warn_of_ignored_variables() {
     let ignored = platform::service_links(ENVIRONMENT).join(", ");
     if !ignored.is_empty() {
-        tracing::warn!(ignored, "variables that Kubernetes sets for a Service are no configuration");
+        tracing::warn!(ignored, "ignoring environment variables that Kubernetes sets for a Service");
     }
 }
 
@@ -354,11 +354,11 @@ impl Config {
         })?;
         let conflict = |problem| Error::Conflict { path: path.to_owned(), problem };
         if !found.is_file() {
-            return Err(conflict("it is no regular file".into()));
+            return Err(conflict("it is not a regular file".into()));
         }
         let size = found.len();
         if size > MAX_BYTES {
-            return Err(conflict(format!("it has {size} bytes, at most {MAX_BYTES} are read")));
+            return Err(conflict(format!("it has {size} bytes; the limit is {MAX_BYTES}")));
         }
         let environment =
             Env::prefixed(ENVIRONMENT).ignore(OWN).filter(|key| !platform::is_service_link(key.as_str()));
@@ -410,7 +410,7 @@ impl Config {
         }
         let raft = self.raft;
         if self.name.is_empty() {
-            return Err("name is empty; expected the node's name in the view".into());
+            return Err("name is empty; expected this server's member name in the cluster".into());
         }
         if raft.heartbeat_millis == 0 || raft.heartbeat_millis > raft.election_min_millis / 2 {
             return Err(format!(
@@ -487,13 +487,13 @@ mod tests {
         assert!(matches!(error, Error::Unreached { .. }), "{error}");
         assert!(error.to_string().contains("Not a directory"), "{error}");
         let error = Config::load(folder.path()).unwrap_err().to_string();
-        assert!(error.contains("no regular file"), "{error}");
+        assert!(error.contains("not a regular file"), "{error}");
     }
 
     #[test]
     fn a_file_too_large_to_be_one_is_not_read() {
         let error = load(&"# no configuration\n".repeat(10_000)).unwrap_err();
-        assert!(error.contains("at most 65536 are read"), "{error}");
+        assert!(error.contains("the limit is 65536"), "{error}");
     }
 
     #[test]

@@ -94,7 +94,7 @@ fn records_of_a_snapshot() {
         reading.finish().map(drop)
     };
     run(vec![
-        Target::new("snapshot-records", read).seed(framed.collect::<Vec<u8>>()).places(&["it is record "]),
+        Target::new("snapshot-records", read).seed(framed.collect::<Vec<u8>>()).places(&["(in record "]),
     ]);
 }
 
@@ -332,11 +332,11 @@ fn files_of_a_node() {
             .memory(160, 512 << 10),
         file("claims", "claims", Claims::open)
             .seed(Claims::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
-            .places(&["no claims"]),
+            .places(&["claimed exchanges"]),
         file("node-json", "node.json", move |path| Folder::open(path.parent().unwrap(), &identity).map(drop))
             .seed(fs::read(made.path().join("data/node.json")).unwrap())
             // It names the folder, or the file in it.
-            .places(&["node.json", "the data folder", "/"]),
+            .places(&["node.json", "the data directory", "/"]),
     ]);
 }
 

@@ -100,7 +100,7 @@ impl LedgerMachine {
         // Checking signatures takes a while: not on the threads that keep the network going.
         let decided = tokio::task::spawn_blocking(move || this.decide(&proposal, index))
             .await
-            .map_err(|error| Error::new("deciding an entry", error))??;
+            .map_err(|error| Error::new("applying an entry", error))??;
         let (applied, results) = match decided {
             Ok(applied) => {
                 let results =
@@ -121,14 +121,14 @@ impl LedgerMachine {
         let entry = match Entry::parse(proposal) {
             Ok(entry) if self.ledger.level(&self.view) == Level::FIRST && revokes(&entry) => {
                 // For the servers that know the first level alone, it is none.
-                throttled!(self.reported, "none" => warn, index, "an entry of a later level changes nothing");
+                throttled!(self.reported, "none" => warn, index, "ignoring an entry that requires a higher feature level");
                 return Ok(Err(entry.commands.len()));
             }
             Ok(entry) => entry,
             Err(error) => {
                 throttled!(
                     self.reported, "none" => warn,
-                    index, %error, "an entry that is none changes nothing"
+                    index, %error, "ignoring a malformed entry"
                 );
                 return Ok(Err(0));
             }
@@ -139,11 +139,11 @@ impl LedgerMachine {
         let outcomes = applied.iter().flat_map(|applied| &applied.outcomes);
         for outcome in outcomes {
             if let Outcome::NotUpgraded(unknown @ upgrade::Error::Unknown { .. }) = outcome {
-                return Err(Error::new("going to the cluster's next level", unknown.to_string()));
+                return Err(Error::new("raising the cluster's feature level", unknown.to_string()));
             }
         }
         Ok(applied.map_err(|void| {
-            throttled!(self.reported, "void" => warn, index, %void, "an entry changes nothing");
+            throttled!(self.reported, "void" => warn, index, %void, "ignoring an invalid entry");
             let (expected, found) =
                 (self.ledger.state().sequence.saturating_add(1), entry.head.payload().sequence);
             // One that comes too early is of a leader that did not know yet what another had ordered.
@@ -241,7 +241,7 @@ impl Snapshots for LedgerMachine {
                 let next = self.ledger.state().sequence.saturating_add(1);
                 self.strange.fetch_max(next, Ordering::SeqCst);
             }
-            let ready = ready.map_err(|error| Error::new("taking a snapshot", error))?;
+            let ready = ready.map_err(|error| Error::new("receiving a snapshot", error))?;
             Ok(Box::new(Taken(ready)) as Box<dyn Staged>)
         })
     }

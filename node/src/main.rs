@@ -20,7 +20,7 @@ use tracing_subscriber::Layer as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// A Fairpost server: one of several that decide certified-mail exchanges together.
+/// The Fairpost server: one member of a Byzantine-fault-tolerant cluster that decides certified-mail exchanges.
 #[derive(Parser)]
 #[command(
     name = "fairpostd",
@@ -34,16 +34,16 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run until SIGTERM or SIGINT.
+    /// Run the server until SIGTERM or SIGINT.
     #[command(after_help = "Example:\n  fairpostd run --config n1/fairpostd.toml")]
     Run {
-        /// The configuration file; its relative paths are relative to its folder.
+        /// The configuration file; its relative paths are resolved against its directory.
         #[arg(long, env = "FAIRPOSTD_CONFIG", value_name = "FILE")]
         config: PathBuf,
-        /// What to log: a level, or levels by part.
+        /// Log filter: a level such as `debug`, or comma-separated `MODULE=LEVEL` directives.
         #[arg(long, env = "FAIRPOSTD_LOG", default_value = consensus::LOG, value_name = "FILTER")]
         log: String,
-        /// How to log: for people or for programs.
+        /// Format of the log on standard error.
         #[arg(long, env = "FAIRPOSTD_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
         log_format: LogFormat,
     },
@@ -55,7 +55,7 @@ enum Command {
 enum LogFormat {
     /// Lines of text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -94,11 +94,11 @@ fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
     let error = match start(config, logs, &manager) {
         Ok(server::Stopped::Asked) => return Ok(()),
         Ok(server::Stopped::ToGoBack) => {
-            manager.status("going back to an earlier entry, and starting again for that");
+            manager.status("restarting to truncate a forked log");
             start_again().into()
         }
         Ok(server::Stopped::ToUseRoom) => {
-            manager.status("its disk was full: starting again in the room that there is");
+            manager.status("restarting after the disk was full");
             start_again().into()
         }
         Ok(server::Stopped::ToReplaceHistory) => {

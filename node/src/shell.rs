@@ -12,7 +12,7 @@ use crate::Arguments;
 #[derive(Args)]
 #[command(after_help = "Example:\n  fairpostd completions bash > /etc/bash_completion.d/fairpostd")]
 pub(crate) struct Completions {
-    /// Which shell.
+    /// The shell to print completions for.
     shell: clap_complete::Shell,
 }
 
@@ -28,18 +28,18 @@ impl Completions {
     }
 }
 
-/// Write a man page for each verb.
+/// Write a man page for each subcommand.
 #[derive(Args)]
 #[command(after_help = "Example:\n  fairpostd man --out /usr/local/share/man/man1")]
 pub(crate) struct Man {
-    /// The folder for the pages.
+    /// The directory for the pages.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
 
 impl Man {
     pub(crate) fn run(self) -> anyhow::Result<()> {
-        anyhow::ensure!(self.out.as_os_str() != "-", "--out can't be standard output: give a name");
+        anyhow::ensure!(self.out.as_os_str() != "-", "--out can't be standard output: give a directory");
         clap_mangen::generate_to(Arguments::command(), &self.out)
             .with_context(|| self.out.display().to_string())
     }

@@ -84,9 +84,9 @@ impl Admin for AdminService {
         let rest = Duration::from_millis(request.into_inner().rest_millis).min(REST);
         let raft = self.own.contact.consensus.status();
         if !self.own.contact.consensus.is_leader() {
-            return Err(error::precondition("not_leader", format!("{} does not lead", self.own.name), &[]));
+            return Err(error::precondition("not_leader", format!("{} is not the leader", self.own.name), &[]));
         }
-        info!(%by, ?rest, "an operator has this node step down");
+        info!(%by, ?rest, "stepping down as leader at an operator's request");
         // Where nobody takes the lead, this node is silent from now on, and another is elected.
         let _ = self.own.contact.consensus.step_down(rest, None).await;
         Ok(Response::new(StepDownResponse { term: raft.term }))
@@ -104,11 +104,11 @@ impl Admin for AdminService {
                 format!("there is no member {successor:?}; `fairpostctl member list` shows them"),
             ));
         };
-        info!(%by, successor, ?rest, "an operator has this node hand the lead to another");
+        info!(%by, successor, ?rest, "transferring leadership at an operator's request");
         let handed = consensus.step_down(rest, Some(u64::from(to))).await;
         handed.map_err(|declined| match declined {
             Declined::NotLeader => {
-                error::precondition("not_leader", format!("{} does not lead", self.own.name), &[])
+                error::precondition("not_leader", format!("{} is not the leader", self.own.name), &[])
             }
             declined => error::precondition("not_taken", declined.to_string(), &[]),
         })?;
@@ -119,7 +119,7 @@ impl Admin for AdminService {
         let by = self.gate.operator_alone(&request)?;
         let drained = request.into_inner().drained;
         if drained != self.own.contact.drain.is_drained() {
-            info!(%by, drained, "an operator says whether this node takes requests");
+            info!(%by, drained, "an operator changed this server's drain state");
             self.own.contact.drain.set(drained);
         }
         if drained {
@@ -145,7 +145,7 @@ impl Admin for AdminService {
         let witness = self.own.contact.witness.clone();
         let opened = alone(&self.opening, move || witness.open_share(passphrase.as_ref())).await?;
         opened.map_err(|fault| {
-            warn!(%fault, "the share was not opened");
+            warn!(%fault, "failed to unlock the key share");
             error::precondition("not_opened", fault.to_string(), &[])
         })?;
         Ok(Response::new(OpenShareResponse {}))
@@ -201,17 +201,17 @@ impl Admin for AdminService {
     async fn set_log_filter(&self, request: Request<SetLogFilterRequest>) -> Answer<LogFilter> {
         self.gate.operator_or(&request, self.index)?;
         let filter = log_output::filter().ok_or_else(|| {
-            error::unavailable("this node's log is not its own: whoever started it decides what is logged")
+            error::unavailable("the log filter cannot be changed: the program that embeds this server controls logging")
         })?;
         if let Some(asked) = request.into_inner().filter {
             let wanted = if asked.is_empty() { &filter.configured } else { &asked };
             let bad = |problem: String| error::bad_field("filter", "malformed", problem);
             if wanted.len() > LONGEST_FILTER {
-                return Err(bad(format!("a filter has at most {LONGEST_FILTER} bytes")));
+                return Err(bad(format!("the log filter is too long: the limit is {LONGEST_FILTER} bytes")));
             }
             let set = filter.set(wanted);
-            set.map_err(|problem| bad(format!("{asked:?} is no filter for the log: {problem}")))?;
-            info!(filter = wanted, "this node logs something else, until a restart");
+            set.map_err(|problem| bad(format!("{asked:?} is not a valid log filter: {problem}")))?;
+            info!(filter = wanted, "log filter changed until the next restart");
         }
         Ok(Response::new(filter.shown()))
     }
@@ -224,7 +224,7 @@ async fn alone<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
     let turn = Arc::clone(opening).lock_owned().await;
-    off_thread(turn, work).await.map_err(|_| error::unavailable("the node stops"))
+    off_thread(turn, work).await.map_err(|_| error::unavailable("the server is shutting down"))
 }
 
 #[cfg(test)]

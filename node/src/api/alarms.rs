@@ -27,22 +27,22 @@ pub(super) async fn acknowledge(
         error::bad_field(
             "alarm",
             "malformed",
-            format!("there is no alarm of the kind {alarm:?}; there are {words}"),
+            format!("unknown alarm kind {alarm:?}; the kinds are {words}"),
         )
     })?;
     if kind.is_members() {
         blame::member(&own.contact.view, &member)?;
     } else if !member.is_empty() {
-        return Err(error::bad_field("member", "malformed", format!("{alarm} is about the whole cluster")));
+        return Err(error::bad_field("member", "malformed", format!("the alarm {alarm} applies to the whole cluster, not to one member")));
     }
     if comment.chars().count() > COMMENT || comment.chars().any(char::is_control) {
-        let problem = format!("a comment is one line of at most {COMMENT} characters");
+        let problem = format!("a comment must be one line of at most {COMMENT} characters");
         return Err(error::bad_field("comment", "malformed", problem));
     }
     let known = Acknowledgement { member, alarm, until_millis, by: hex::encode(by.as_bytes()), comment };
     let kept = own.acknowledgements.clone();
     let written = tokio::task::spawn_blocking(move || kept.set(known, clock::now())).await;
-    let written = written.map_err(|_| error::unavailable("the node stops"))?;
+    let written = written.map_err(|_| error::unavailable("the server is shutting down"))?;
     written.map_err(error::internal)?;
     Ok(Response::new(AcknowledgeAlarmResponse {}))
 }

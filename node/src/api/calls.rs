@@ -27,12 +27,13 @@ const OTHER: &str = "other";
 pub(super) fn describe() {
     describe_counter!(
         "fairpost_grpc_requests_total",
-        "gRPC calls that have ended, by service, method and code; cancelled by whoever called, if nobody took the answer."
+        "Completed gRPC calls, by service, method and status code. A call that the client abandoned counts as \
+         cancelled."
     );
     describe_histogram!(
         "fairpost_grpc_request_seconds",
         Unit::Seconds,
-        "Time until a gRPC call was answered, by service and method; calls that stream are left out."
+        "Latency of gRPC calls, by service and method, excluding streaming calls."
     );
 }
 

@@ -74,14 +74,14 @@ struct All {
 }
 
 pub(super) fn not_begun() -> Status {
-    error::unavailable("this server's epoch has not begun yet")
+    error::unavailable("this server's epoch (cluster configuration) has not begun yet")
 }
 
 /// The epoch that a call names.
 pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Status> {
     let parse = |value: &http::HeaderValue| value.to_str().ok()?.parse().ok();
     let malformed =
-        || error::bad_field("epoch", "malformed", format!("{FOR_EPOCH} is not an epoch's number"));
+        || error::bad_field("epoch", "malformed", format!("{FOR_EPOCH} must be an epoch number"));
     headers.get(FOR_EPOCH).map(|value| parse(value).ok_or_else(malformed)).transpose()
 }
 
@@ -128,7 +128,7 @@ impl Engines {
         if let Some(epoch) = named_epoch(headers)? {
             return self
                 .get(epoch)
-                .ok_or_else(|| error::unavailable(format!("epoch {epoch} does not run here")));
+                .ok_or_else(|| error::unavailable(format!("epoch {epoch} is not running on this server")));
         }
         let port = extensions.get::<ConnectInfo>().map(|info| info.connection.port());
         let all = self.0.read();

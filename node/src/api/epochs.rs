@@ -33,7 +33,7 @@ use crate::history;
 use crate::host::clock;
 use crate::keys::Passphrase;
 
-const NOT_YET: &str = "this server's epoch has not begun yet";
+const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
 
 pub struct EpochService {
     /// Admits whom any engine here admits.
@@ -60,7 +60,7 @@ impl EpochService {
         let newest = self.history.trust();
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
         Gate::new(next.unwrap_or(newest.view())).member(request)?;
-        let engine = self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch does not run here"))?;
+        let engine = self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch is not running on this server"))?;
         Ok(engine.member.hand_over.clone())
     }
 
@@ -70,7 +70,7 @@ impl EpochService {
         pending.as_ref().map_or(&self.gate, |pending| &pending.gate).operator(request)?;
         pending
             .and_then(|pending| pending.joining)
-            .ok_or_else(|| not_now(&"this server does not know the change yet"))
+            .ok_or_else(|| not_now(&"this server has not received the reconfiguration yet"))
     }
 
     /// Gives a change to a member that has no epoch yet. Returns whether it joins by that.
@@ -103,7 +103,7 @@ fn not_now(problem: &impl std::fmt::Display) -> Status {
 async fn off<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    spawn_blocking(work).await.map_err(|_| error::unavailable("the node stops"))?
+    spawn_blocking(work).await.map_err(|_| error::unavailable("the server is shutting down"))?
 }
 
 #[tonic::async_trait]
@@ -131,7 +131,7 @@ impl Epochs for EpochService {
             }
             self.prepare_newcomer(pending, change).await?
         } else {
-            return Err(not_now(&"the epoch that this change ends does not run here"));
+            return Err(not_now(&"the epoch that this reconfiguration ends is not running on this server"));
         };
         Ok(Response::new(PrepareEpochResponse { runs }))
     }
@@ -139,7 +139,7 @@ impl Epochs for EpochService {
     async fn cancel_change(&self, request: Request<CancelChangeRequest>) -> Answer<CancelChangeResponse> {
         let member = self.ending(&request)?;
         let change = Digest::from_slice(&request.into_inner().change);
-        let change = change.ok_or_else(|| malformed("change", &"a digest has 32 bytes"))?;
+        let change = change.ok_or_else(|| malformed("change", &"a digest must be 32 bytes long"))?;
         let signed = off(move || {
             let signed = joining::change_of(&member.successor.config) == Some(change)
                 || member.ending.cancel(change).map_err(|error| not_now(&error))?;
@@ -174,7 +174,7 @@ impl Epochs for EpochService {
         let engine = match ApprovedChange::parse(&request.get_ref().change) {
             Ok(change) => self
                 .ended_by(&change)
-                .ok_or_else(|| not_now(&"the epoch that this change ends does not run here")),
+                .ok_or_else(|| not_now(&"the epoch that this reconfiguration ends is not running on this server")),
             Err(_) => self.engines.of(&request),
         }?;
         let caller = engine.gate.operator(&request)?.map_or(Caller::Operator, |_| Caller::Member);
@@ -229,7 +229,7 @@ impl Epochs for EpochService {
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
         Gate::new(next.unwrap_or(newest.view())).member(&request)?;
         let claims = self.engines.all().iter().find_map(|engine| engine.member.claims(epoch));
-        let claims = claims.ok_or_else(|| not_now(&"this server has no claims of that epoch to give"))?;
+        let claims = claims.ok_or_else(|| not_now(&"this server has no list of the exchanges that it claimed in that epoch"))?;
         let size = claims.size();
         let piece = off(move || claims.piece(offset, take_over::PIECE).map_err(error::internal)).await?;
         Ok(Response::new(GetClaimsResponse { size, piece }))
@@ -238,7 +238,7 @@ impl Epochs for EpochService {
     async fn get_closing(&self, request: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
         let hand_over = self.handing_over(request.get_ref().epoch, &request)?;
         let exchange = ExchangeId::from_slice(&request.get_ref().exchange);
-        let exchange = exchange.ok_or_else(|| malformed("exchange", &"an id has 32 bytes"))?;
+        let exchange = exchange.ok_or_else(|| malformed("exchange", &"an ID must be 32 bytes long"))?;
         hand_over.closer().await?.closing(exchange, hand_over.has_given_up_before()).await.map(Response::new)
     }
 

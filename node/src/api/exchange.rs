@@ -90,7 +90,7 @@ impl ExchangeService {
         permit: &mut Option<Permit>,
     ) -> Result<Taken, Status> {
         if self.contact.drain.is_drained() {
-            return Err(error::unavailable("this node takes no requests for now: ask another"));
+            return Err(error::unavailable("this server is not accepting requests at the moment: try another server"));
         }
         let client = Client::of(&request);
         let PartyRequest { request, nro, evidence } = request.into_inner();
@@ -268,7 +268,7 @@ impl ExchangeService {
         }
         // What to do next must be said before the caller gives up.
         let certified = tokio::time::timeout(limit / 10 * 9, witness.certified(&admitted.exchange)).await;
-        let certified = certified.map_err(|_| error::unavailable("the verdict is not certified here yet"))?;
+        let certified = certified.map_err(|_| error::unavailable("this server has no quorum certificate for the verdict yet"))?;
         let certified = certified.map_err(error::internal)?;
         let exchange = self.with_evidence(&certified)?;
         if let Some(dropped) = exchange.dropped {
@@ -278,10 +278,10 @@ impl ExchangeService {
             let (verdict, share) = witness.share(&certified)?;
             Ok((verdict, share, witness.certificate(&exchange)?, exchange))
         });
-        let signed = signed.await.map_err(|_| error::unavailable("the node stops; ask another"))?;
+        let signed = signed.await.map_err(|_| error::unavailable("the server is shutting down; try another server"))?;
         let (verdict, share, certificate, exchange) = signed.map_err(|fault| match fault {
             witness::Error::Refused(refusal) => {
-                error::unavailable(format!("this node gives no share: {refusal}"))
+                error::unavailable(format!("this server refuses to give its signature share: {refusal}"))
             }
             witness::Error::Closed(reason) => error::unavailable(reason),
             other => error::internal(&other),
@@ -409,13 +409,13 @@ fn undecided() -> Status {
 }
 
 fn elsewhere() -> Status {
-    error::unavailable("the certificate is not here; ask another node")
+    error::unavailable("this server does not have the quorum certificate; try another server")
 }
 
 fn dropped_by_policy(dropped: Timestamp) -> Status {
     let message = format!(
-        "this exchange's signed statements were dropped at {dropped}, because the time for which the cluster keeps them \
-         was over; the verdict and its token are still given"
+        "this exchange's signed statements were deleted at {dropped}, when the retention period ended; the verdict \
+         and its token are still available"
     );
     error::precondition("evidence_dropped", message, &[("dropped_millis", dropped.millis().to_string())])
 }

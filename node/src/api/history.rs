@@ -44,7 +44,7 @@ impl HistoryService {
     fn enter<T>(&self, request: &Request<T>) -> Result<(KeyId, fairpost_api::tls::Place<KeyId>), Status> {
         let caller = Gate::new(self.history.trust().view()).caller(request)?;
         let place = self.exports.take(caller);
-        Ok((caller, place.ok_or_else(|| error::overloaded("too many exports are under way", RETRY))?))
+        Ok((caller, place.ok_or_else(|| error::overloaded("too many concurrent exports", RETRY))?))
     }
 }
 
@@ -60,7 +60,7 @@ impl History for HistoryService {
     async fn export_log(&self, request: Request<ExportLogRequest>) -> Answer<Self::ExportLogStream> {
         let (caller, place) = self.enter(&request)?;
         let ExportLogRequest { epoch, after_sequence } = request.into_inner();
-        info!(%caller, epoch, after_sequence, "a member fetches the log of a past epoch");
+        info!(%caller, epoch, after_sequence, "a member is fetching the log of a past epoch");
         let (history, asked) =
             (self.history.clone(), ExportEvidenceRequest { after_sequence, ..Default::default() });
         let export = spawn_blocking(move || PastExport::begin(history, epoch, &asked)).await;
@@ -75,7 +75,7 @@ impl History for HistoryService {
         let (ListVerdictRecordsRequest { epoch, cursor }, history) =
             (request.into_inner(), self.history.clone());
         if cursor.is_empty() {
-            info!(%caller, epoch, "the verdict records of a past epoch are exported");
+            info!(%caller, epoch, "exporting the verdict records of a past epoch");
         }
         let page = off_thread(place, move || {
             let page = history.store().map(|store| store.records(epoch, &cursor, PIECE)).transpose();

@@ -33,7 +33,7 @@ pub(super) async fn raise(contact: &Contact, approved: Vec<u8>) -> Result<Level,
                 return Err(error::precondition("not_raised", result.reason, &[]));
             }
             other => {
-                debug!(?other, "an upgrade was not ordered; it is handed in again");
+                debug!(?other, "failed to commit the upgrade to the Raft log; retrying");
                 contact.consensus.leader_changed(RETRY).await;
             }
         }

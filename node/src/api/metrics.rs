@@ -58,11 +58,12 @@ pub fn describe() {
         counter!("fairpost_rejections_total", "reason" => reason).absolute(0);
     }
     counter!("fairpost_connections_closed_total").absolute(0);
-    describe_counter!("fairpost_rejections_total", "Requests that this node has not taken, by reason.");
-    describe_gauge!("fairpost_connections", "Connections, by kind: strangers, known, handshakes.");
+    describe_counter!("fairpost_rejections_total", "Requests that this server rejected, by reason.");
+    describe_gauge!("fairpost_connections", "Open connections, by kind: strangers (anonymous clients), known (members \
+        and operators), handshakes.");
     describe_counter!("fairpost_connections_closed_total", "Connections closed because there were too many.");
-    describe_gauge!("fairpost_queue_depth", "Requests that wait, by queue.");
-    describe_gauge!("fairpost_queue_working", "Requests whose turn it is, by queue.");
+    describe_gauge!("fairpost_queue_depth", "Requests waiting, by queue.");
+    describe_gauge!("fairpost_queue_working", "Requests being processed, by queue.");
 }
 
 /// Tells, for ever, how full this node is.

@@ -117,7 +117,7 @@ impl PeerService {
         let member = self.gate.member(request)?;
         let place = self.calls.take(member);
         let place =
-            place.ok_or_else(|| error::overloaded("too many calls of this member are under way", RETRY))?;
+            place.ok_or_else(|| error::overloaded("too many concurrent calls from this member", RETRY))?;
         Ok((member, place))
     }
 }
@@ -140,7 +140,7 @@ impl Peer for PeerService {
         let tenure = self.contact.ledger.tenure();
         let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == Owner::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
-            return Err(error::unavailable("the next epoch decides this exchange"));
+            return Err(error::unavailable("this exchange belongs to the next epoch, whose members decide it"));
         }
         let unordered = |fault: sequencer::Error| error::unavailable(fault.to_string());
         let room = self.contact.sequencer.room(member, &commands).map_err(unordered)?;
@@ -163,7 +163,7 @@ impl Peer for PeerService {
             .map_err(|fault| malformed("suspicions", fault.to_string()))?;
         if !command.is_empty() {
             let Ok(Command::Party(demand)) = Command::parse(&command) else {
-                return Err(malformed("command", "a party's command expected".into()));
+                return Err(malformed("command", "expected a command from a sender or recipient".into()));
             };
             let asked = self.contact.trials.asked(&self.contact, member, demand);
             asked.map_err(|fault| error::evidence("command", &fault))?;
@@ -224,7 +224,7 @@ impl Peer for PeerService {
         let (_, _place) = self.caller(&request)?;
         let GetStatementRequest { exchange, round } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
-        let malformed = || error::bad_field("round", "malformed", "rounds count from 1".into());
+        let malformed = || error::bad_field("round", "malformed", "the round number must be at least 1".into());
         let round = Round::new(round).ok_or_else(malformed)?;
         let statement =
             self.contact.collector.statement(&exchange, round).await.map_err(|fault| match fault {
@@ -269,7 +269,7 @@ impl Peer for PeerService {
         let (member, _place) = self.caller(&request)?;
         let HealRequest { era, call, start } = request.into_inner();
         let told = self.healing.answer(member, EraNews { era, call, start }).await;
-        let unhealthy = || Status::unavailable("this node is not known to be healthy");
+        let unhealthy = || Status::unavailable("this server is not known to be healthy");
         let EraNews { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;
         Ok(Response::new(HealResponse { era, call, start }))
     }
@@ -303,7 +303,7 @@ impl Peer for PeerService {
         bounded("exchanges", exchanges.len(), MOST)?;
         let exchanges: Vec<ExchangeId> =
             exchanges.iter().map(|id| ExchangeId::from_slice(id)).collect::<Option<_>>().ok_or_else(
-                || error::bad_field("exchanges", "malformed", "an exchange id has 32 bytes".into()),
+                || error::bad_field("exchanges", "malformed", "an exchange ID must be 32 bytes long".into()),
             )?;
         let asked = exchanges.len();
         let spans = spans::under(&parents, || debug_span!(target: TARGET, "share", exchanges = asked));
@@ -420,14 +420,14 @@ fn share_result(id: ExchangeId, given: Result<(Verdict, Share), witness::Error>)
             ShareResult { share: share.to_bytes().to_vec(), verdict: verdict.code().into(), ..none }
         }
         Err(problem) => {
-            tracing::debug!(exchange = %id, %problem, "gives no share");
+            tracing::debug!(exchange = %id, %problem, "refusing to give a signature share");
             none
         }
     }
 }
 
 fn no_history() -> Status {
-    error::bad_field("history", "malformed", "a history has 32 bytes".into())
+    error::bad_field("history", "malformed", "a history digest must be 32 bytes long".into())
 }
 
 #[cfg(test)]

@@ -72,10 +72,10 @@ impl RaftService {
         if found.as_deref() == Some(&self.group.as_bytes()[..]) {
             return Ok(from.into());
         }
-        let found = found.map_or("no group".into(), hex::encode);
+        let found = found.map_or("no Raft group".into(), hex::encode);
         Err(Status::failed_precondition(format!(
-            "this node takes part in the Raft of {}, and the call is for {found}: one of the two has yet to finish, or to \
-             begin, its key ceremony",
+            "this server is in the Raft group of {}, but the call is for {found}: one of the two servers has not \
+             finished, or not started, its key ceremony",
             self.group
         )))
     }
@@ -150,7 +150,7 @@ fn answer(
                 _ => None,
             };
             let kind = (from, discriminant(&refusal), rule);
-            throttled!(refusals, kind => warn, from, %refusal, "a Raft message is refused");
+            throttled!(refusals, kind => warn, from, %refusal, "rejected a Raft message");
             super::error::rejected("raft");
             Err(Status::invalid_argument(refusal.to_string()))
         }

@@ -24,7 +24,8 @@ pub(super) async fn revoke(contact: &Contact, approved: Vec<u8>) -> Result<(), S
     let revoked = agreed.map_err(|fault| error::bad_field("revocation", "invalid", fault.to_string()))?;
     if ledger.level(view) == Level::FIRST {
         let message =
-            "the cluster is at level 1, which knows no revocations: `fairpostctl upgrade finish` raises it";
+            "the cluster is at feature level 1, which does not support revocation: raise it with `fairpostctl upgrade \
+             finish`";
         return Err(error::precondition("not_raised", message.into(), &[]));
     }
     let command = Command::Revoke(approved);
@@ -36,7 +37,7 @@ pub(super) async fn revoke(contact: &Contact, approved: Vec<u8>) -> Result<(), S
                 let _ = timeout(RETRY, here.wait_for(|last| *last >= result.sequence)).await;
             }
             other => {
-                debug!(?other, "a revocation was not ordered; it is handed in again");
+                debug!(?other, "failed to commit the revocation to the Raft log; retrying");
                 contact.consensus.leader_changed(RETRY).await;
             }
         }

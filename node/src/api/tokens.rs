@@ -89,16 +89,16 @@ impl Tokens for TokensService {
         let exchanges = exchanges.iter().map(|id| exchange(id)).collect::<Result<Vec<_>, _>>()?;
         let copies = self.copies.clone();
         let held = spawn_blocking(move || copies.held(&exchanges)).await;
-        let held = held.map_err(|_| error::unavailable("the node stops; ask another"))?;
+        let held = held.map_err(|_| error::unavailable("the server is shutting down; try another server"))?;
         let held = held.map_err(error::internal)?;
         Ok(Response::new(GetTokensResponse { tokens: held.iter().map(token).collect() }))
     }
 }
 
 fn busy() -> Status {
-    error::overloaded("too many calls of this member are under way", RETRY)
+    error::overloaded("too many concurrent calls from this member", RETRY)
 }
 
 fn too_many(found: usize, most: usize) -> Status {
-    error::bad_field("tokens", "too_many", format!("{found} items came; expected 1 to {most}"))
+    error::bad_field("tokens", "too_many", format!("received {found} items; expected 1 to {most}"))
 }

@@ -143,21 +143,22 @@ impl Seats {
             Party::Certified(_) => None,
             Party::NamedBy(_) => Some(recipients.take((party, signer)).ok_or_else(|| {
                 format!(
-                    "this key watches {part} times at this node for mails of this sender, and that is the limit for one without a \
-                     certificate"
+                    "too many watches: this key has {part} open on this server for this sender's mails, the limit for \
+                     a recipient without a certificate"
                 )
             })?),
         };
         let place = places.take(party).ok_or_else(|| {
             if places.taken() >= *all {
-                return format!("{all} watch at this node, and that is its limit");
+                return format!("too many watches: this server has reached its limit of {all}");
             }
             match party {
                 Party::Certified(_) => {
-                    format!("this key watches {each} times at this node, and that is the limit for one key")
+                    format!("too many watches: this key has {each} open on this server, the limit for one key")
                 }
                 Party::NamedBy(_) => format!(
-                    "this sender's recipients without a certificate watch {each} times at this node, and that is their limit"
+                    "too many watches: this sender's recipients without a certificate have reached their limit of \
+                     {each} on this server"
                 ),
             }
         })?;
@@ -234,7 +235,7 @@ async fn verdict(
     tokio::select! {
         decided = certified => decided,
         expired = expiry(&contact, &admitted, &window, source) => expired,
-        () = handed_over(&contact, &admitted) => Err(error::unavailable("the next epoch decides this exchange: ask again")),
+        () = handed_over(&contact, &admitted) => Err(error::unavailable("a reconfiguration has moved this exchange to the next epoch: retry")),
     }
 }
 
@@ -335,7 +336,7 @@ mod tests {
         assert!(full.contains("2 times") && full.contains("one key"), "{full}");
         let theirs = take(&seats, other).expect("a place that one party can't have");
         let full = take(&seats, third).unwrap_err();
-        assert!(full.contains("3 watch at this node"), "{full}");
+        assert!(full.contains("this server has reached its limit of 3"), "{full}");
         drop((mine, theirs));
         assert!(take(&seats, one).is_ok(), "a place is free again when its watcher has gone");
     }

@@ -45,11 +45,11 @@ pub fn finish(config: &Config, paths: &Paths, state: &State, kept: Option<&Kept>
                     ShareFile::encrypt(&config.share, view, &config.name, &passphrase)
                 });
                 if let Err(problem) = encrypted {
-                    warn!(%problem, "the share is not encrypted: `fairpostctl share close` does it");
+                    warn!(%problem, "the key share is not encrypted on disk: encrypt it with `fairpostctl share close`");
                 }
             }
         }
-        None => warn!("the ceremony went on without this node: it has no share, and signs nothing"),
+        None => warn!("the key ceremony finished without this server: it has no key share and cannot sign"),
     }
     write(&paths.transcript, &state.transcript.to_bytes())?;
     complete(config, paths)?;

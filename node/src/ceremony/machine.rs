@@ -83,17 +83,17 @@ impl Log {
         let message = match Message::parse(proposal) {
             Ok(message) => message,
             Err(error) => {
-                warn!(index, %error, "an entry that is no message of a ceremony changes nothing");
+                warn!(index, %error, "ignoring a log entry that is not a key ceremony message");
                 return error.to_string();
             }
         };
         let mut state = self.0.state.lock();
         if let Err(refusal) = state.ceremony.apply(&message) {
-            info!(index, ?message, %refusal, "a message does not count");
+            info!(index, ?message, %refusal, "ignoring an invalid or outdated key ceremony message");
             return refusal.to_string();
         }
         let author = author(state.ceremony.proposal(), &message);
-        info!(index, kind = %message.kind(), author, "a message of the key ceremony");
+        info!(index, kind = %message.kind(), author, "applied a key ceremony message");
         state.transcript.push(message);
         String::new()
     }
@@ -153,5 +153,5 @@ impl Snapshots for Log {
 }
 
 fn no_snapshots() -> Error {
-    Error::new("exchanging a snapshot", "a key ceremony has none: its log is whole")
+    Error::new("exchanging a snapshot", "the key ceremony uses no snapshots: its log is never compacted")
 }

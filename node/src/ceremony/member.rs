@@ -66,7 +66,7 @@ async fn act(options: Options) -> Result<Finished, Error> {
     let Options { identity, log, kept: file, orderer, lost, .. } = options;
     let mut kept = file.get()?;
     if kept.as_ref().is_some_and(|kept| !kept.is_about(log.ceremony().proposal().digest())) {
-        info!("what this node kept for another proposal is destroyed");
+        info!("destroyed the key ceremony state of a previous cluster proposal");
         kept = None;
         keep(&file, None)?;
     }
@@ -79,7 +79,7 @@ async fn act(options: Options) -> Result<Finished, Error> {
         let problem = turn.as_ref().err().map(ToString::to_string);
         if *lost.borrow() != problem {
             if let Some(problem) = &problem {
-                error!(problem, "this node can't go on in this attempt of the key ceremony");
+                error!(problem, "this server cannot continue the current attempt of the key ceremony");
             }
             lost.send_replace(problem);
         }
@@ -134,11 +134,11 @@ async fn send(orderer: Orderer, digest: Digest, message: Vec<u8>) -> Digest {
         Ok(refusal) if refusal.is_empty() => {}
         Ok(refusal) => {
             // The log of whoever leads may be ahead of this node's; then this is not said again.
-            info!(refusal, "a message of this node does not count");
+            info!(refusal, "this server's key ceremony message was rejected");
             sleep(RETRY).await;
         }
         Err(problem) => {
-            debug!(problem, "a message is not ordered yet");
+            debug!(problem, "a key ceremony message is not committed yet");
             sleep(RETRY).await;
         }
     }
@@ -170,16 +170,16 @@ where
         turns.tick().await;
         match transcript(other).await {
             Ok(None) => {}
-            Err(problem) => debug!(other, problem, "another member does not tell whether it has finished"),
+            Err(problem) => debug!(other, problem, "failed to ask a member whether its key ceremony has finished"),
             Ok(Some(transcript)) => {
                 let state = log.state();
                 let checked = tokio::task::spawn_blocking(move || checked(&state, transcript)).await;
                 match checked.map_err(|error| error.to_string()).and_then(|checked| checked) {
                     Ok((ceremony, transcript)) => {
-                        info!(other, "the ceremony was finished without this node: its transcript holds");
+                        info!(other, "the key ceremony finished without this server; adopting the verified transcript");
                         log.adopt(ceremony, transcript);
                     }
-                    Err(problem) => warn!(other, problem, "another member's transcript is not taken"),
+                    Err(problem) => warn!(other, problem, "rejected another member's key ceremony transcript"),
                 }
             }
         }
@@ -191,7 +191,7 @@ where
 fn checked(own: &State, transcript: Transcript) -> Result<(Ceremony, Transcript), String> {
     let (expected, found) = (own.ceremony.proposal().digest(), transcript.proposal().proposal().digest());
     if expected != found {
-        return Err(format!("it is of proposal {found}, and this node's is {expected}"));
+        return Err(format!("it belongs to cluster proposal {found}, but this server's is {expected}"));
     }
     let (ceremony, _) = transcript.check().map_err(|error| error.to_string())?;
     Ok((ceremony, transcript))
@@ -228,7 +228,7 @@ mod tests {
         let other = state(&world, "another");
         let foreign = refused(&other, &made);
         let own = other.ceremony.proposal().digest().to_string();
-        assert!(foreign.contains("it is of proposal") && foreign.contains(&own), "{foreign}");
+        assert!(foreign.contains("it belongs to cluster proposal") && foreign.contains(&own), "{foreign}");
         let unfinished = refused(&state(&world, "ours"), &unfinished);
         assert!(unfinished.contains("ends before the token"), "{unfinished}");
     }

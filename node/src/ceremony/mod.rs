@@ -55,11 +55,11 @@ pub enum Error {
     Secret(#[from] keys::Error),
     #[error("{path}: {source}")]
     Kept { path: PathBuf, source: ceremony::Error },
-    #[error("the finished ceremony does not hold: {0}")]
+    #[error("the result of the key ceremony is invalid: {0}")]
     Transcript(#[from] TranscriptError),
-    #[error("{path} is of another cluster than the one that was just made: move it away, and start again")]
+    #[error("{path} belongs to a different cluster than the one just created: move it away and restart")]
     OtherTrust { path: PathBuf },
-    #[error("a task of the ceremony broke off: {0}")]
+    #[error("a key ceremony task failed: {0}")]
     Broken(String),
 }
 

@@ -46,7 +46,7 @@ impl Peers {
             while let Some(part) = parts.message().await? {
                 bytes.extend(part.bytes);
                 if bytes.len() > Transcript::MAX_BYTES {
-                    return Err(Status::out_of_range("a transcript without end"));
+                    return Err(Status::out_of_range("the transcript exceeds the size limit"));
                 }
             }
             Ok(bytes)
@@ -82,7 +82,7 @@ impl Others for Peers {
             async move {
                 let request = timed(TIMEOUT, CeremonySuspectRequest { suspicions, message });
                 if let Err(status) = within(TIMEOUT, client.suspect(request)).await {
-                    debug!(index, status = describe(&status), "a member was not told of suspicions");
+                    debug!(index, status = describe(&status), "failed to send a member the complaints about the leader");
                 }
             }
         });

@@ -76,7 +76,7 @@ impl Orderer {
         account: Account,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
-        let turn = self.reading.take(account, ()).await.map_err(|_| "too many messages wait to be read")?;
+        let turn = self.reading.take(account, ()).await.map_err(|_| "too many key ceremony messages are queued")?;
         off_thread(turn, read).await.map_err(|error| error.to_string())
     }
 
@@ -117,9 +117,9 @@ impl Orderer {
             return self.order(account, message).await;
         }
         let leader = self.consensus.leader().and_then(|leader| u16::try_from(leader.id).ok());
-        let leader = leader.ok_or("no node leads yet")?;
+        let leader = leader.ok_or("no leader has been elected yet")?;
         if passed_on {
-            return Err("this node does not lead any more".into());
+            return Err("this server is no longer the leader".into());
         }
         self.peers.submit(leader, message).await
     }
@@ -186,7 +186,7 @@ impl Service for CeremonyService {
         let (found, most) = (message.len(), orderer.most);
         if found > most {
             return Err(Status::invalid_argument(format!(
-                "a message of {found} bytes, at most {most} are taken"
+                "the message has {found} bytes; the limit is {most}"
             )));
         }
         if !passed_on {
@@ -204,7 +204,7 @@ impl Service for CeremonyService {
         let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         if message.len() > orderer.most || suspicions.len() > MAX_SUSPICIONS {
             return Err(Status::invalid_argument(format!(
-                "a message of {} bytes and {} suspicions, at most {} and {MAX_SUSPICIONS} are taken",
+                "the message has {} bytes and {} complaints about the leader; the limits are {} and {MAX_SUSPICIONS}",
                 message.len(),
                 suspicions.len(),
                 orderer.most

@@ -67,14 +67,14 @@ impl Transcripts {
         &self,
         caller: KeyId,
     ) -> Result<BoxStream<'static, Result<TranscriptPart, Status>>, Status> {
-        let full = || error::overloaded("too many calls for the transcript are under way", RETRY);
+        let full = || error::overloaded("too many concurrent requests for the key ceremony transcript", RETRY);
         let place = self.places.take(caller).ok_or_else(full)?;
         let source = self.source.clone();
         // The place is kept as long as the thread works, also when nobody waits any more.
         let opening = spawn_blocking(move || source.open().map(|source| Reading { source, _place: place }));
         let opened = opening.await.map_err(error::internal)?;
         let reading =
-            opened.map_err(|error| Status::not_found(format!("this node has no transcript: {error}")))?;
+            opened.map_err(|error| Status::not_found(format!("this server has no key ceremony transcript: {error}")))?;
         Ok(reading.stream())
     }
 }

@@ -87,7 +87,7 @@ async fn run(orderer: &Orderer, account: Account, message: &Message) {
         }
         waited = if consensus.followed() == followed { half } else { Duration::ZERO };
     }
-    debug!(kind = %message.kind(), ?account, "the ceremony's leader is on trial");
+    debug!(kind = %message.kind(), ?account, "the key ceremony is slow: probing whether its leader makes progress");
     let ask = async {
         if !account.is_member() {
             orderer.peers.suspect(Vec::new(), message.bytes().to_vec()).await;
@@ -101,7 +101,7 @@ async fn run(orderer: &Orderer, account: Account, message: &Message) {
             // Whoever leads next is not kept waiting by one that does not answer.
             tokio::select! {
                 given = orderer.submit(account, bytes, false) => if let Err(problem) = given {
-                    debug!(problem, "a message on trial is not ordered yet");
+                    debug!(problem, "the message used to probe the leader is not committed yet");
                 },
                 _ = leader.changed() => {}
             }

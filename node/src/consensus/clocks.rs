@@ -58,8 +58,8 @@ impl Agreement {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
     #[error(
-        "this node's clock shows {now}, and {} more than {skew} away, so that fewer than {quorum} of {members} would witness an entry; \
-         set the clock right (NTP)",
+        "this server's clock shows {now}, and {} more than {skew} away, so fewer than {quorum} of {members} members \
+         would vote for its entries; synchronize the clock (NTP)",
         listed(away)
     )]
     Clock {
@@ -71,15 +71,18 @@ pub enum Unfit {
         members: usize,
     },
     #[error(
-        "this node's clock shows {now}, and its log has an entry of {last}, more than {skew} ahead, that no majority took; another leader will replace it"
+        "this server's clock shows {now}, but its log has an uncommitted entry dated {last}, more than {skew} ahead; \
+         another leader will replace it"
     )]
     Log { now: Timestamp, last: Timestamp, skew: Span },
-    #[error("this node was told to leave the lead to others")]
+    #[error("this server was told to step down as leader")]
     Resting,
-    #[error("more than f members suspect this node as leader, and follow it no more in this term")]
+    #[error("more than f members (the number of tolerated faults) suspect this leader, and no longer follow it in \
+        this term")]
     Suspected,
     #[error(
-        "this node was rolled back, and may have forgotten what it confirmed; another leader will replace it"
+        "this server's data was rolled back, so it may have lost entries that it acknowledged; another leader will \
+         replace it"
     )]
     SetBack,
 }

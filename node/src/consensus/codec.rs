@@ -43,21 +43,21 @@ pub enum Error {
     At { at: usize, problem: Box<Error> },
     #[error("{expected} more bytes expected, {found} found")]
     Short { expected: u64, found: u64 },
-    #[error("{found} bytes found after the end")]
+    #[error("{found} trailing bytes")]
     Trailing { found: usize },
-    #[error("flag expected, 0 or 1, {found} found")]
+    #[error("expected a flag of 0 or 1, found {found}")]
     Flag { found: u8 },
-    #[error("kind expected, 0 to {expected}, {found} found")]
+    #[error("expected a kind from 0 to {expected}, found {found}")]
     Kind { expected: u8, found: u8 },
-    #[error("a time in milliseconds since 1970 expected, {found} found")]
+    #[error("expected a Unix time in milliseconds, found {found}")]
     Time { found: u64 },
     #[error("version {expected} expected, {found} found")]
     Version { expected: u8, found: u8 },
     #[error("at most {expected} items expected, {found} found")]
     TooMany { expected: u64, found: u64 },
-    #[error("ids expected in ascending order, {found} found after {last}")]
+    #[error("expected IDs in ascending order, found {found} after {last}")]
     Order { last: u64, found: u64 },
-    #[error("voter {found} is no member")]
+    #[error("voter {found} is not a member")]
     UnknownVoter { found: u64 },
     #[error("a set of voters is empty")]
     NoVoters,
@@ -446,7 +446,7 @@ pub(super) mod tests {
             Err(Error::Trailing { found: 1 })
         );
         let flag = Vote::decode(changed(16, 2)).unwrap_err();
-        assert_eq!(flag.to_string(), "flag expected, 0 or 1, 2 found, at byte 17");
+        assert_eq!(flag.to_string(), "expected a flag of 0 or 1, found 2, at byte 17");
         assert_eq!(flag.problem(), Error::Flag { found: 2 });
 
         let membership = |text: &str| Membership::decode(hex::decode(text).unwrap()).map_err(Error::problem);

@@ -75,7 +75,7 @@ impl Confirmed {
             warn!(
                 member,
                 entry = lacks.index,
-                "a member has lost what it had confirmed: this node makes room for another leader"
+                "a follower lost entries that it had acknowledged: stepping down as leader"
             );
             *lost = Some(Lost { noticed, vote, problem: problem.clone() });
         }

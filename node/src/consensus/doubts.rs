@@ -62,7 +62,7 @@ impl Doubts {
         drop(known);
         if dropped {
             metrics::leader_replaced();
-            warn!(leader, term, "too many members suspect this leader: it is followed no more in this term");
+            warn!(leader, term, "too many members suspect the leader of being faulty: no longer following it in this term");
         }
         checked.map_err(|doubt| refused(leader, term, doubt))
     }
@@ -126,10 +126,11 @@ impl Doubts {
             let (by, suspect, term) = electorate.suspicion(&Signed::parse(bytes)?)?;
             if self.0.known.lock().take(by, suspect, term, Bytes::copy_from_slice(bytes)) {
                 if leads == Some((suspect, term)) {
-                    info!(by, suspect, term, "a leader is suspected");
+                    info!(by, suspect, term, "a member suspects the leader of being faulty");
                 } else {
                     // A member can sign any number of these, for ever later terms.
-                    debug!(by, suspect, term, "a member is suspected that does not lead here in that term");
+                    debug!(by, suspect, term, "received a complaint about a member that this server does not know as \
+                        the leader of that term");
                 }
                 metrics::suspected(electorate.name(by), electorate.name(suspect));
                 news = true;
@@ -215,7 +216,7 @@ impl Handle {
         let doubts = &self.inner().doubts;
         let signed = doubts.0.electorate.suspect(leader, term);
         if let Some(signed) = signed.filter(|signed| !doubts.0.known.lock().has(signed)) {
-            warn!(leader, term, %problem, "the leader is suspected");
+            warn!(leader, term, %problem, "suspecting the leader of being faulty");
             // What this node has signed is right.
             let _ = doubts.hear(&[signed], Some((leader, term)));
         }

@@ -117,7 +117,7 @@ impl Handle {
             Err(Refusal::Fatal(problem)) => return Err(Refusal::Fatal(problem)),
             Err(refusal) => {
                 // Whoever asks is told no, and what this node's clock shows.
-                debug!(from, %refusal, "this node would not vote for a member");
+                debug!(from, %refusal, "rejected a member's pre-vote request");
                 false
             }
             Ok(_) => true,
@@ -194,7 +194,7 @@ impl Handle {
     pub(super) fn bars_from_lead(&self, tail: &mut Tail) -> Option<String> {
         let inner = self.inner();
         if self.is_resting() {
-            return Some("it was told to leave the lead to others, or stops".into());
+            return Some("it was told to step down, or is shutting down".into());
         }
         let clock = || inner.clocks.check_tail(tail.latest(self)).map(|unfit| unfit.to_string());
         let doubted =
@@ -239,14 +239,14 @@ async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
             vain = vain.saturating_add(1);
             handle.miss_leader();
             metrics::would_not_elect();
-            debug!(vain, "no leader is heard, and too few would vote for this node");
+            debug!(vain, "no heartbeat from a leader, and too few pre-votes to start an election");
             continue;
         };
         vain = 0;
         // Of a leader that was heard meanwhile, Raft knows.
         if handle.followed_since().await.is_ok_and(|now| now == before) {
             let behind = told.saturating_sub(before.vote.leader_id.term).min(MOST_BEHIND);
-            info!(term = vote.leader_id.term + behind, "no leader is heard: this node calls an election");
+            info!(term = vote.leader_id.term + behind, "no heartbeat from a leader: starting an election");
             has_called = true;
             // Raft goes on by one term at a time.
             for _ in 0..=behind {
@@ -357,7 +357,7 @@ async fn keep_heard<T: Transport>(handle: &Handle, network: &Network<T>, vote: V
     if timeout(heartbeat, &mut answer).await.is_ok() {
         return;
     }
-    debug!("Raft waits for its disk: its heartbeats are sent without it");
+    debug!("Raft is blocked on disk I/O: sending heartbeats on its behalf");
     let beats = async {
         loop {
             for (id, member) in handle.inner().grants.others(handle.id()) {

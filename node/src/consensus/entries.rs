@@ -131,7 +131,7 @@ impl Handle {
             Ok(Some(both)) => told(both),
             Ok(None) => {}
             // Raft reads the log itself, and stops if it can't.
-            Err(error) => warn!(%error, "entries can't be compared with the log's"),
+            Err(error) => warn!(%error, "failed to compare incoming entries with the Raft log"),
         }
     }
 

@@ -62,17 +62,17 @@ pub const AHEAD: u64 = 1 << 20;
 /// The rule that a message breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    #[error("the message of node {found} speaks for node {expected}")]
+    #[error("node {found} sent a message in the name of node {expected}")]
     NotTheSender { expected: u64, found: u64 },
-    #[error("node {found} sends as leader of term {term}, but its vote does not say that it is elected")]
+    #[error("node {found} acts as leader of term {term}, but its Raft vote is not marked as elected")]
     NotElected { term: u64, found: u64 },
-    #[error("node {found} asks for votes in term {term} with a vote that says it is elected")]
+    #[error("node {found} requests votes in term {term}, but its Raft vote is already marked as elected")]
     AlreadyElected { term: u64, found: u64 },
     #[error("{what} is {found}, at most {MAX_NUMBER} expected")]
     TooGreat { what: &'static str, found: u64 },
     #[error("the term is {found}, and at most {latest} expected")]
     FarAhead { latest: u64, found: u64 },
-    #[error("node {found} is no member of this view")]
+    #[error("node {found} is not a member of the current configuration")]
     NoMember { found: u64 },
     /// A grant is none, or for another election.
     #[error("{0}")]
@@ -80,42 +80,44 @@ pub enum Violation {
     /// A leader's word who is to lead next is none, or for another election.
     #[error("{0}")]
     Transfer(String),
-    #[error("node {node} shows {found} grants for term {term}, and leads with {expected}")]
+    #[error("node {node} presents {found} signed vote grants for term {term}, but a leader needs {expected}")]
     NotGranted { term: u64, node: u64, expected: usize, found: usize },
-    #[error("the members are {found}, and not the view's")]
+    #[error("the membership {found} differs from the cluster's signed configuration")]
     Members { found: String },
-    #[error("entry {found} is said to be stored, and is none of those that were sent, up to {sent}")]
+    #[error("the follower acknowledged entry {found}, which was not among those sent (up to {sent})")]
     NotSent { sent: String, found: String },
-    #[error("node {node} had confirmed entry {index}, and lacks it")]
+    #[error("node {node} has lost entry {index}, which it had acknowledged")]
     Forgotten { node: u64, index: u64 },
-    #[error("another entry is said to stand before the first")]
+    #[error("the follower reports a conflict before the first log entry")]
     BeforeFirst,
     #[error("entry {expected} expected, {found} found")]
     NotConsecutive { expected: u64, found: u64 },
-    #[error("entry {found} contradicts entry {committed}, up to which everything is committed here")]
+    #[error("entry {found} conflicts with the log that is committed here up to entry {committed}")]
     Rewrites { committed: String, found: String },
-    #[error("entry {index} is of {found}, after {last}, from a leader of {leader}")]
+    #[error("entry {index} is out of term order: it is from {found}, follows {last}, and its leader is at {leader}")]
     WrongTerm { index: u64, found: String, last: String, leader: String },
-    #[error("node {node} is not followed in term {term}: {found} members suspect it, or did")]
+    #[error("node {node} is rejected as leader of term {term}: {found} members have suspected it of being faulty")]
     Suspected { node: u64, term: u64, found: usize },
-    #[error("node {node} did nothing as leader, and gets no vote for {left_millis} ms")]
+    #[error("node {node} made no progress as leader, and gets no vote for {left_millis} ms")]
     Dropped { node: u64, left_millis: u128 },
-    #[error("node {node} is convicted of misconduct, and must not lead")]
+    #[error("node {node} is proven to be Byzantine, and must not be leader")]
     Convicted { node: u64 },
-    #[error("node {node} calls elections too often, and gets no vote for {left_millis} ms")]
+    #[error("node {node} starts elections too often, and gets no vote for {left_millis} ms")]
     TooSoon { node: u64, left_millis: u128 },
-    #[error("node {node} names term {term}, and is not believed alone")]
+    #[error("ignoring term {term} from node {node}: too few members confirm it")]
     Claimed { term: u64, node: u64 },
-    #[error("the later term named is {found}, after {sent}")]
+    #[error("the response reports {found} as a higher term, but the request had {sent}")]
     NotLater { sent: String, found: String },
     #[error(
-        "entry {index} is stamped {found}, and by this node's clock and the skew it may be {latest} at most; which clock is wrong?"
+        "entry {index} has the timestamp {found}, but this server's clock plus the allowed skew is only {latest}; \
+         check both clocks (NTP)"
     )]
     Ahead { index: u64, latest: Timestamp, found: Timestamp },
-    #[error("entry {index} stands in a term of node {leader}, which did not sign it")]
+    #[error("entry {index} is not signed by node {leader}, the leader of its term")]
     NotSigned { index: u64, leader: u64 },
     #[error(
-        "the candidate's clock shows {theirs} and this node's {ours}, more than {skew} apart; which clock is wrong?"
+        "the candidate's clock shows {theirs} and this server's {ours}, more than {skew} apart; check both clocks \
+         (NTP)"
     )]
     Clock { ours: Timestamp, theirs: Timestamp, skew: Span },
 }
@@ -172,7 +174,7 @@ pub(super) fn check_times(request: &Append, latest: Timestamp) -> Result<(), Vio
 /// Checks entries, or a heartbeat, of a leader.
 pub(super) fn check_append(from: u64, request: &Append) -> Result<(), Violation> {
     elected(from, &request.vote)?;
-    check_numbers("the entry committed", request.leader_commit.as_ref())?;
+    check_numbers("the committed entry", request.leader_commit.as_ref())?;
     let mut last = request.prev_log_id;
     check_term(&request.vote, None, last.as_ref())?;
     for entry in &request.entries {
@@ -231,7 +233,7 @@ pub(super) fn check_install(from: u64, request: &Install) -> Result<(), Violatio
     elected(from, &request.vote)?;
     let last = request.meta.last_log_id.as_ref();
     let membership = request.meta.last_membership.log_id();
-    check_numbers("the membership's entry", membership.as_ref())?;
+    check_numbers("the membership entry", membership.as_ref())?;
     check_term(&request.vote, membership.as_ref(), last)
 }
 
@@ -414,7 +416,7 @@ pub(super) mod tests {
         let beat = append(Some(log_id(1, MAX_NUMBER + 1)), &[]);
         assert_eq!(check_append(2, &beat), refused(entry, MAX_NUMBER + 1));
         let commit = Append { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the entry committed", u64::MAX));
+        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
         let term = Append { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
         assert_eq!(check_append(2, &term), refused("the term", u64::MAX));
         let elect = |term, index| Elect { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
@@ -425,11 +427,11 @@ pub(super) mod tests {
         let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
         assert_eq!(check_install(2, &install), refused(entry, u64::MAX));
         let commit = Append { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the entry committed", u64::MAX));
+        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
         let last_membership = StoredMembership::new(Some(log_id(1, u64::MAX)), Default::default());
         let meta = SnapshotMeta { last_membership, ..Default::default() };
         let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
-        assert_eq!(check_install(2, &install), refused("the membership's entry", u64::MAX));
+        assert_eq!(check_install(2, &install), refused("the membership entry", u64::MAX));
         let asked = elect(3, 1);
         for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
             let voted = Elected { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };

@@ -39,12 +39,12 @@ pub enum Error {
     /// Another node leads, or none does: ask that one, or again in a moment.
     ///
     /// If this node led when it took the proposal, the proposal may still be applied.
-    #[error("this node does not lead; the leader is {}", describe(leader.as_ref()))]
+    #[error("this server is not the leader; the leader is {}", describe(leader.as_ref()))]
     NotLeader { leader: Option<Leader> },
     /// No majority confirmed it in time. The proposal may still be applied.
     #[error("no majority of the cluster confirmed this within {waited_millis} ms; it may still be applied")]
     Unavailable { waited_millis: u128 },
-    #[error("a proposal of {found} bytes is too large, at most {expected} are taken")]
+    #[error("a proposal of {found} bytes is too large; the limit is {expected}")]
     TooLarge { expected: usize, found: usize },
     #[error("consensus options: {0}")]
     Options(String),
@@ -72,20 +72,20 @@ pub enum Refusal {
     Guarded(#[from] Violation),
     #[error(transparent)]
     Snapshot(#[from] snapshot::Error),
-    #[error("the snapshot broke off: {0}")]
+    #[error("the snapshot transfer was interrupted: {0}")]
     BrokenOff(String),
-    #[error("the snapshot was not taken: {0}")]
+    #[error("the snapshot was rejected: {0}")]
     NotTaken(String),
-    #[error("another snapshot is being taken in; this one is refused")]
+    #[error("snapshot refused: another one is being received")]
     Busy,
-    #[error("this node gives no vote until its ledger is back: {0}")]
+    #[error("this server does not vote in elections until its ledger is restored: {0}")]
     Recovering(String),
-    #[error("this node gives no vote: its log was set back, or lost")]
+    #[error("this server does not vote in elections: its Raft log was rolled back or lost")]
     SetBack,
     /// The lead was offered to this node, and it can't take it.
     #[error("{0}")]
     NoLead(String),
-    #[error("a chunk of {found} bytes is too large, at most {expected} are taken")]
+    #[error("a chunk of {found} bytes is too large; the limit is {expected}")]
     LargeChunk { expected: usize, found: usize },
     #[error("consensus has stopped: {0}")]
     Fatal(String),
@@ -242,23 +242,24 @@ impl Handle {
         let name = |member| self.0.grants.name(member);
         if let Some(away) = clocks.contradicted() {
             let others =
-                away.iter().map(|(member, ahead)| format!("{}'s is {ahead:+} ms from it", name(*member)));
+                away.iter().map(|(member, ahead)| format!("{}'s differs by {ahead:+} ms", name(*member)));
             let others = others.collect::<Vec<_>>().join(", ");
             return Some(format!(
-                "this node's clock is wrong: {others}, and at most {skew} are allowed; it votes for nothing until its clock is set right (NTP)"
+                "this server's clock is wrong: {others}, and the allowed skew is {skew}; it does not vote until its \
+                 clock is synchronized (NTP)"
             ));
         }
         let leader = leader.filter(|leader| clocks.doubts(*leader))?;
         let (ahead, leader) = (clocks.ahead(leader)?, name(leader));
         let wrong = if clocks.agreeing() > self.0.grants.faulty() + 1 {
             format!(
-                "the clock of {leader}, which leads, is wrong: it is {ahead:+} ms from this node's and others'"
+                "the clock of the leader {leader} is wrong: it differs by {ahead:+} ms from this server's and others'"
             )
         } else {
-            format!("the clock of {leader}, which leads, is {ahead:+} ms from this node's")
+            format!("the clock of the leader {leader} differs by {ahead:+} ms from this server's")
         };
         Some(format!(
-            "{wrong}, and at most {skew} are allowed: this node votes for nothing; set the clocks right (NTP)"
+            "{wrong}, and the allowed skew is {skew}: this server does not vote; synchronize the clocks (NTP)"
         ))
     }
 
@@ -305,7 +306,7 @@ impl Handle {
             let applied = now.last_applied.map(|applied| applied.index);
             applied >= end || applied >= now.last_log_index
         };
-        self.0.raft.wait(Some(patience)).metrics(applied, "all that is in the log").await.is_ok()
+        self.0.raft.wait(Some(patience)).metrics(applied, "the whole log").await.is_ok()
     }
 
     /// Whether Raft is at work: it is asked, because after a fatal error its metrics may still say that all
@@ -369,7 +370,7 @@ impl Handle {
         lost.map(|lost| {
             let applied = self.status().applied_index;
             format!(
-                "its ledger was lost, and is rebuilt from a snapshot: at entry {applied} of {}",
+                "its ledger was lost and is being restored from a snapshot: at entry {applied} of {}",
                 lost.index
             )
         })

@@ -49,7 +49,7 @@ impl Handle {
         let mut chunks = std::pin::pin!(chunks);
         let head = match chunks.next().await {
             Some(chunk) => small(chunk)?,
-            None => return Err(Refusal::BrokenOff("nothing came".into())),
+            None => return Err(Refusal::BrokenOff("no data received".into())),
         };
         let head: Install = message::decode(head)?;
         guard::check_install(from, &head).map_err(|broken| self.broken(&head.vote, broken, None))?;
@@ -132,8 +132,8 @@ impl Handle {
         // Raft answers behind all that it was sent before, also by calls that were given up.
         let (_, committed) = self.standing().await?;
         let wait = self.raft().wait(Some(patience));
-        let applied = wait.metrics(|now| now.last_applied >= committed, "all that is committed").await;
-        let busy = |_| Refusal::NotTaken("entries that came before are not applied yet".into());
+        let applied = wait.metrics(|now| now.last_applied >= committed, "all committed entries").await;
+        let busy = |_| Refusal::NotTaken("earlier entries are not applied yet".into());
         applied.map(|_| committed).map_err(busy)
     }
 
@@ -201,13 +201,13 @@ where
     loop {
         let slow = || {
             let seconds = began.elapsed().as_secs();
-            Refusal::BrokenOff(format!("{bytes} bytes came in {seconds} s, and no more in time"))
+            Refusal::BrokenOff(format!("timed out after receiving {bytes} bytes in {seconds} s"))
         };
         let patience = patience(bytes, began.elapsed()).ok_or_else(slow)?;
         let chunk = tokio::select! {
             chunk = timeout(patience, chunks.next()) => chunk,
             () = feed.closed() => return Ok(()),
-            () = outvoted.as_mut() => return Err(Refusal::BrokenOff("another leads by now".into())),
+            () = outvoted.as_mut() => return Err(Refusal::BrokenOff("the leader has changed".into())),
         };
         let Some(chunk) = chunk.map_err(|_| slow())? else { break };
         let chunk = small(chunk)?;

@@ -83,13 +83,13 @@ const READ_BYTES: usize = 1 << 20;
 pub enum Error {
     #[error(transparent)]
     Store(#[from] store::Error),
-    #[error("the log's {place} is damaged: {source}")]
+    #[error("the Raft log's {place} is damaged: {source}")]
     Damaged { place: String, source: codec::Error },
-    #[error("the log has entry {found} at the place of entry {expected}")]
+    #[error("the Raft log has entry {found} where entry {expected} should be")]
     Misplaced { expected: u64, found: u64 },
-    #[error("the log has a hole: entry {expected} expected, {found} found")]
+    #[error("the Raft log has a gap: entry {expected} expected, {found} found")]
     Hole { expected: u64, found: u64 },
-    #[error("the log says that entry {index} was seen {millis} ms after 1970")]
+    #[error("the Raft log has an invalid arrival time for entry {index}: {millis} ms after 1970")]
     NoTime { index: u64, millis: u64 },
 }
 
@@ -186,7 +186,7 @@ impl LogStore {
     pub fn set_back(&self) {
         if self.set_back.send_if_modified(|set_back| !std::mem::replace(set_back, true)) {
             warn!(
-                "this node's log was set back, or lost: the node gives no vote in elections, and does not stand"
+                "this server's Raft log was rolled back or lost: it neither votes nor runs in elections"
             );
         }
     }
@@ -346,7 +346,7 @@ impl LogStore {
     /// Gives the space of entries up to this one back, which are purged. It blocks.
     pub(super) fn give_back(&self, last: u64) {
         if let Err(error) = self.db.reclaim(ENTRIES, &last.to_be_bytes()) {
-            warn!(%error, "the space of purged entries was not given back");
+            warn!(%error, "failed to reclaim the disk space of purged log entries");
         }
     }
 

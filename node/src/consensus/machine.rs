@@ -121,7 +121,7 @@ impl Records {
 }
 
 fn broke_off() -> Error {
-    Error::new("taking a snapshot", "it broke off before its end")
+    Error::new("receiving a snapshot", "it was cut short")
 }
 
 /// A snapshot that was verified and lies ready, synced. Dropped, it is gone.

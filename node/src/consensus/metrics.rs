@@ -92,33 +92,34 @@ impl Handle {
 }
 
 pub fn describe() {
-    describe_gauge!("fairpost_log_bytes", "Bytes of the entries in Raft's log, about.");
+    describe_gauge!("fairpost_log_bytes", "Approximate size of the Raft log, in bytes.");
     describe_gauge!("fairpost_log_purged_index", "Index of the last entry that was purged from Raft's log.");
     describe_gauge!("fairpost_log_last_index", "Index of the last entry in Raft's log.");
     describe_gauge!("fairpost_log_applied_index", "Index of the last entry that was applied.");
     describe_gauge!(
         "fairpost_election_timeout_seconds",
         Unit::Seconds,
-        "The longest silence of a leader before this node calls an election, with backoff."
+        "Current election timeout, including backoff."
     );
     describe_gauge!(
         "fairpost_progress_timeout_seconds",
         Unit::Seconds,
-        "How long the oldest pending command may take before this node suspects the leader, with backoff."
+        "Current progress timeout: how long the oldest pending command may take before this server suspects the \
+         leader, including backoff."
     );
-    describe_gauge!("fairpost_term", "Raft's term.");
-    describe_gauge!("fairpost_leading", "1 if this node leads.");
+    describe_gauge!("fairpost_term", "Current Raft term.");
+    describe_gauge!("fairpost_leading", "1 if this server is the Raft leader.");
     describe_counter!(
         "fairpost_leader_changes_total",
-        "How often this node has come to follow another leader, or the same one in a later term."
+        "Leader changes seen by this server, including re-elections of the same leader."
     );
     counter!("fairpost_leader_changes_total").absolute(0);
     describe_counter!(
         "fairpost_pre_votes_refused_total",
-        "How often this node heard no leader and called no election, because too few would have voted for it."
+        "Election timeouts that started no election because the pre-vote failed."
     );
     counter!("fairpost_pre_votes_refused_total").absolute(0);
-    describe_counter!("fairpost_proposals_total", "Entries that this node has proposed as leader.");
+    describe_counter!("fairpost_proposals_total", "Entries that this server has proposed as leader.");
     counter!("fairpost_proposals_total").absolute(0);
     describe_counter!(
         "fairpost_proposals_failed_total",
@@ -133,33 +134,33 @@ pub fn describe() {
         "Time from proposing an entry until it is applied here, on the leader."
     );
     let _ = histogram!("fairpost_proposal_seconds");
-    describe_histogram!("fairpost_batch_size", "Calls whose commands went into one entry.");
+    describe_histogram!("fairpost_batch_size", "Requests batched into one Raft entry.");
     let _ = histogram!("fairpost_batch_size");
     describe_histogram!(
         "fairpost_peer_rtt_seconds",
         Unit::Seconds,
-        "Time until a member answered a heartbeat, on the leader, by member."
+        "Heartbeat round-trip time measured by the leader, by member."
     );
     describe_gauge!(
         "fairpost_clock_offset_seconds",
         Unit::Seconds,
-        "How far the member's clock is ahead of this node's; NaN if nothing was heard of it for 5 s."
+        "How far the member's clock is ahead of this server's; NaN if nothing was heard of it for 5 s."
     );
     describe_gauge!(
         "fairpost_clock_skew_limit_seconds",
         Unit::Seconds,
-        "How far clocks may differ by the view: beyond it, a member does not vote."
+        "Allowed clock skew; a member beyond it does not vote."
     );
     describe_gauge!(
         "fairpost_clock_wrong",
-        "1 if so many members' clocks differ from this node's by more than the view allows that this node's is the wrong one."
+        "1 if this server's clock is wrong: it differs from too many members' clocks by more than the allowed skew."
     );
     describe_counter!("fairpost_snapshots_refused_total", "Snapshots from other members that were refused.");
     counter!("fairpost_snapshots_refused_total").absolute(0);
-    describe_counter!("fairpost_suspicions_total", "Suspicions of leaders, by author and suspect.");
+    describe_counter!("fairpost_suspicions_total", "Signed complaints that a leader is faulty, by author and suspect.");
     describe_counter!(
         "fairpost_leaders_replaced_total",
-        "Leaders that this node ceased to follow because more than f members suspected them."
+        "Leaders that this server stopped following because more than f members suspected them of being faulty."
     );
     counter!("fairpost_leaders_replaced_total").absolute(0);
 }

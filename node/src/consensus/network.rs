@@ -369,7 +369,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let (transfers, term) = (&self.network.known.transfers, request.vote.leader_id.term);
         let call = async |message| {
             let answer = timeout(VOTE, transport.vote(self.to, &self.member, message)).await;
-            answer.unwrap_or_else(|_| Err(Error::Unreachable("no vote in time".into())))
+            answer.unwrap_or_else(|_| Err(Error::Unreachable("the vote request timed out".into())))
         };
         let (message, mut asked) =
             (self.write(&request, transfers.shown(term, Bytes::new()))?, Instant::now());
@@ -410,7 +410,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let head = message::encode(&Install { vote, meta: snapshot.meta, shown });
         let head = head.map_err(|error| NetworkError::new(&error))?;
         let SnapshotData::Made(source) = *snapshot.snapshot else {
-            let foreign = Error::Refused("only a snapshot of this node's own machine is sent".into());
+            let foreign = Error::Refused("only a snapshot of this server's own state machine can be sent".into());
             return Err(NetworkError::new(&foreign).into());
         };
         let sending = self.network.sending.one();
@@ -430,7 +430,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let answer = tokio::select! {
             closed = cancel => return Err(closed.into()),
             () = stalled(progress) => {
-                let stalled = Error::Unreachable("it took too little for too long".into());
+                let stalled = Error::Unreachable("the follower is receiving too slowly".into());
                 return Err(Unreachable::new(&stalled).into());
             }
             never = self.keep_following(vote) => match never {},

@@ -132,7 +132,7 @@ pub async fn start<M: Machine, T: Transport>(
     tokio::spawn(handle::follow_leader(raft.server_metrics(), unheard.subscribe(), leaders));
     let (recovering, lost) = watch::channel(lost);
     if let Some(lost) = *recovering.borrow() {
-        warn!(entry = lost.index, "the ledger was lost behind the purged log: it must come by snapshot");
+        warn!(entry = lost.index, "the ledger was lost and the Raft log is already purged: waiting for a snapshot");
     }
     let machine = machine as Arc<dyn Snapshots>;
     let backoff = Mutex::new(Backoff::new(options.election_min, options.election_max));
@@ -185,9 +185,9 @@ async fn recover(handle: Handle, recovering: watch::Sender<Option<LogId>>) {
     }
     if let Err(error) = log.found().await {
         // The disk has failed, which stops the node.
-        error!(%error, "the log can't be written");
+        error!(%error, "failed to write the Raft log");
         return;
     }
     recovering.send_replace(None);
-    info!("the ledger is back: this node takes part again");
+    info!("the ledger is restored: this server has rejoined the cluster");
 }

@@ -110,8 +110,8 @@ impl Service {
         }
         loop {
             match self.look().await {
-                Ok(look) => debug!(?look, "looked at the log's size"),
-                Err(error) => warn!(error, "the log was not purged"),
+                Ok(look) => debug!(?look, "checked the size of the Raft log"),
+                Err(error) => warn!(error, "failed to purge the Raft log"),
             }
             let consensus = &self.options.consensus;
             metrics::log(consensus.inner().log.bytes(), consensus.status().purged_index);

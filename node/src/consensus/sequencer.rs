@@ -52,18 +52,18 @@ const HEAD_BYTES: usize = 4096;
 /// Why commands were not ordered here.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    #[error("this node does not lead; {}", leader.map_or("no leader is known".to_owned(), |leader| format!("member {leader} does")))]
+    #[error("this server is not the leader; {}", leader.map_or("no leader is known".to_owned(), |leader| format!("member {leader} is")))]
     NotLeader { leader: Option<u16> },
-    #[error("the commands have {found} bytes together, at most {expected} go in an entry")]
+    #[error("the commands total {found} bytes; the limit for one entry is {expected}")]
     TooLarge { expected: usize, found: usize },
-    #[error("too many commands of this member wait to be ordered")]
+    #[error("too many commands from this member are queued at the leader")]
     Full,
     /// It is not known whether the entry was ordered: the ledger will tell.
-    #[error("the entry may not have been ordered: {0}")]
+    #[error("the entry may not have been committed: {0}")]
     Unknown(String),
-    #[error("the next epoch decides this exchange")]
+    #[error("this exchange belongs to the next epoch, whose members decide it")]
     NextEpoch,
-    #[error("the node stops")]
+    #[error("the server is shutting down")]
     Stopped,
 }
 
@@ -190,13 +190,13 @@ impl Service {
     }
 
     async fn propose(&mut self, commands: &[Command]) -> Result<Vec<CommandResult>, Error> {
-        let under_way = || Error::Unknown("an entry from before is still under way".into());
+        let under_way = || Error::Unknown("an earlier entry is still in flight".into());
         if self.stamps.0.is_none() && !self.options.raft.has_applied_all(APPLY_TIME).await {
             return Err(under_way());
         }
         if let Some(unfit) = self.options.raft.unfit() {
             // Another node will lead: until then the commands are handed in again.
-            tracing::debug!(%unfit, "no entry is stamped");
+            tracing::debug!(%unfit, "the leader cannot propose an entry");
             return Err(Error::NotLeader { leader: None });
         }
         if !self.options.raft.is_leader() {

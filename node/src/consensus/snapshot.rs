@@ -47,20 +47,20 @@ const DIGEST_BYTES: usize = 32;
 /// Why a snapshot is not one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("{problem}; it is in part {part} of the snapshot, at byte {at}")]
+    #[error("{problem} (in part {part} of the snapshot, at byte {at})")]
     At {
         at: u64,
         /// Which one it is: the records count from 1, and the end after them.
         part: u64,
         problem: Box<Error>,
     },
-    #[error("a record of the snapshot has {found} bytes, at most {expected} are taken")]
+    #[error("a snapshot record has {found} bytes; the limit is {expected}")]
     TooLarge { expected: usize, found: usize },
     #[error("the snapshot is malformed: {0}")]
     Malformed(#[from] codec::Error),
     #[error("the snapshot says that it has {expected} records, but has {found}")]
     Count { expected: u64, found: u64 },
-    #[error("the snapshot's SHA-256 is {found}, not {expected} as its end says")]
+    #[error("the snapshot's SHA-256 is {found}, but its trailer says {expected}")]
     Checksum { expected: String, found: String },
 }
 
@@ -105,8 +105,8 @@ pub(super) fn chunks(source: Arc<dyn Source>, held: Bytes) -> BoxStream<'static,
         let read = source.read(&held, &mut |record| packer.add(record)).and_then(|()| packer.finish());
         match read {
             // A member can do that as often as it likes, and whoever sends says what came of it.
-            Err(error) if sender.is_closed() => debug!(%error, "a snapshot was not sent to its end"),
-            Err(error) => warn!(%error, "a snapshot was not sent to its end"),
+            Err(error) if sender.is_closed() => debug!(%error, "sending a snapshot was interrupted"),
+            Err(error) => warn!(%error, "sending a snapshot was interrupted"),
             Ok(()) => {}
         }
     };
@@ -366,7 +366,7 @@ pub(super) mod tests {
         let refused = unpacked(&[packed(&[b"one"])[..8].to_vec(), head].concat(), 1).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "a record of the snapshot has 4194305 bytes, at most 4194304 are taken; it is in part 2 of the snapshot, at byte 8"
+            "a snapshot record has 4194305 bytes; the limit is 4194304 (in part 2 of the snapshot, at byte 8)"
         );
         assert_eq!(refused.problem(), Error::TooLarge { expected: MAX_RECORD, found });
     }

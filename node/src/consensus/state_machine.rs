@@ -61,7 +61,7 @@ impl Applied {
 pub(super) type Position = (Option<LogId>, StoredMembership);
 
 pub(super) fn position(applied: Applied) -> Result<Position, machine::Error> {
-    let damaged = |source| machine::Error::new("reading how far the ledger has come", source);
+    let damaged = |source| machine::Error::new("reading the ledger's applied position", source);
     let position = applied.position.map(LogId::decode).transpose().map_err(damaged)?;
     let membership = applied.membership.map(StoredMembership::decode).transpose().map_err(damaged)?;
     Ok((position, membership.unwrap_or_default()))
@@ -161,13 +161,13 @@ impl<M: Machine> StateMachine<M> {
             source.read(&[], &mut |record| {
                 let record = Bytes::copy_from_slice(record);
                 feed.blocking_send(Some(record))
-                    .map_err(|error| machine::Error::new("taking a snapshot", error))
+                    .map_err(|error| machine::Error::new("receiving a snapshot", error))
             })?;
-            feed.blocking_send(None).map_err(|error| machine::Error::new("taking a snapshot", error))
+            feed.blocking_send(None).map_err(|error| machine::Error::new("receiving a snapshot", error))
         };
         let reading = tokio::task::spawn_blocking(read);
         let staged = self.machine.stage(applied, records).await?;
-        reading.await.map_err(|error| machine::Error::new("taking a snapshot", error))??;
+        reading.await.map_err(|error| machine::Error::new("receiving a snapshot", error))??;
         Ok(staged)
     }
 }

@@ -58,7 +58,7 @@ impl Position {
     /// megabytes all is read.
     pub fn compare(&self, lacking: Option<u64>) -> Compared {
         let held = self.log.id(self.end.index);
-        let held = held.inspect_err(|error| warn!(%error, "the log can't be read")).ok();
+        let held = held.inspect_err(|error| warn!(%error, "failed to read the Raft log")).ok();
         let committed = self.committed.filter(|committed| self.end.index <= committed.index);
         Compared {
             committed: match (held, committed) {

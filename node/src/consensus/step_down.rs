@@ -33,8 +33,8 @@ pub(super) async fn watch(handle: Handle) {
         if unfit.is_some() != held {
             held = unfit.is_some();
             match &unfit {
-                Some(unfit) => warn!(%unfit, "this node must not lead"),
-                None => info!("this node may lead again"),
+                Some(unfit) => warn!(%unfit, "this server is unfit to be leader"),
+                None => info!("this server is eligible to be leader again"),
             }
         }
         handle.inner().silent.store(held, Ordering::Relaxed);

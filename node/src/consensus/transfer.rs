@@ -47,7 +47,7 @@ use super::types::{Member, Vote};
 /// Why no other member has taken the lead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Declined {
-    #[error("this node does not lead")]
+    #[error("this server is not the leader")]
     NotLeader,
     /// Whoever was asked could not take it, or did not answer.
     #[error("{0}")]
@@ -171,8 +171,8 @@ impl Handle {
                     Ok(leader) => return Some(leader),
                     Err(problem) => {
                         let name = self.inner().grants.name(successor);
-                        warn!(successor = name, %problem, "a member does not take the lead");
-                        declined.push(format!("{name} does not take the lead: {problem}"));
+                        warn!(successor = name, %problem, "a member declined the leadership transfer");
+                        declined.push(format!("{name} did not accept leadership: {problem}"));
                     }
                 }
             }
@@ -180,10 +180,10 @@ impl Handle {
         };
         match timeout(self.options().election_max * 2, asked).await {
             Ok(Some(leader)) => {
-                info!(leader = self.inner().grants.name(leader), "the lead is handed over");
+                info!(leader = self.inner().grants.name(leader), "leadership transferred");
                 Ok(leader)
             }
-            _ if declined.is_empty() => Err(Declined::By("no other member is there to take the lead".into())),
+            _ if declined.is_empty() => Err(Declined::By("no other member is available to become leader".into())),
             _ => Err(Declined::By(declined.join("; "))),
         }
     }
@@ -212,8 +212,8 @@ impl Handle {
             let applied = now.last_applied.map(|applied| applied.index);
             there.map(|there| there.index) == now.last_log_index && applied == now.last_log_index
         };
-        let waited = self.raft().wait(Some(lease)).metrics(level, "a successor that has all").await;
-        waited.map_err(|_| "it lacks entries of the log, or does not answer".to_owned())?;
+        let waited = self.raft().wait(Some(lease)).metrics(level, "a successor with the complete log").await;
+        waited.map_err(|_| "its log is behind, or it does not answer".to_owned())?;
 
         let offer = Elect { vote, last_log_id: self.last_log_id() };
         let transfer = inner.grants.transfer(to, vote.leader_id.term).map_err(|error| error.to_string())?;
@@ -228,7 +228,7 @@ impl Handle {
         let mut leader = self.watch_leader();
         let other = leader.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.id != self.id()));
         match timeout(lease, other).await {
-            Ok(Ok(leader)) => leader.as_ref().map(|leader| leader.id).ok_or_else(|| "nobody leads".into()),
+            Ok(Ok(leader)) => leader.as_ref().map(|leader| leader.id).ok_or_else(|| "there is no leader".into()),
             _ => Err("it was not elected in time".into()),
         }
     }
@@ -251,11 +251,11 @@ impl Handle {
             return Err(Refusal::NoLead(reason));
         }
         if request.last_log_id > self.last_log_id() {
-            return Err(Refusal::NoLead("it lacks entries of the log".into()));
+            return Err(Refusal::NoLead("its log is behind".into()));
         }
         let next = term.saturating_add(1);
         *self.inner().transfers.0.own.lock() = Some((next, front.shown));
-        info!(term = next, "the leader hands its lead to this node, which calls an election");
+        info!(term = next, "the leader is transferring leadership to this server: starting an election");
         let called = self.raft().trigger().elect().await;
         called.map_err(|error| Refusal::Fatal(error.to_string()))?;
         let answer = Elected { vote: Vote::new(next, own), vote_granted: true, last_log_id: None };

@@ -119,7 +119,7 @@ impl Trials {
         let contact = contact.clone();
         tokio::spawn(async move {
             let (_place, _running, _waits) = (place, running, contact.waiting.enter());
-            debug!(%exchange, member, "the leader is on trial");
+            debug!(%exchange, member, "a request is slow: probing whether the leader makes progress");
             let consensus = &contact.consensus;
             let timed = timer.run(|was_restarted| async move {
                 tokio::select! {

@@ -9,17 +9,17 @@ use metrics::{Counter, counter, describe_counter, describe_gauge, describe_histo
 const STAGES: [&str; 4] = ["admit", "order", "finish", "whole"];
 
 pub(crate) fn describe() {
-    describe_counter!("fairpost_verdicts_total", "Verdicts that this node has answered with, by verdict.");
+    describe_counter!("fairpost_verdicts_total", "Verdicts that this server has returned to clients, by verdict.");
     Verdict::ALL.into_iter().for_each(|verdict| verdicts(verdict).absolute(0));
     describe_gauge!(
         "fairpost_shares_missing",
-        "Requests at this node that wait because too few members have given a share."
+        "Requests on this server that are waiting because too few members have given a signature share."
     );
     gauge!("fairpost_shares_missing").set(0.0);
     describe_histogram!(
         "fairpost_release_seconds",
         metrics::Unit::Seconds,
-        "Time from a request to its answer, by stage: admit, order, finish, and the whole of a new verdict."
+        "Request latency by stage: admit, order, finish, and the total for a new verdict."
     );
     for stage in STAGES {
         let _ = histogram!("fairpost_release_seconds", "stage" => stage);

@@ -145,7 +145,7 @@ impl Contact {
             revoked(&self.ledger, &[], verdict, nro, evidence.as_deref()).map_err(error::internal)?;
         if let Some(certificate) = revoked {
             let message =
-                format!("certificate {certificate} was revoked: nothing new counts that it vouches for");
+                format!("certificate {certificate} was revoked: new requests that rely on it are rejected");
             return Err(error::bad_field("evidence", "certificate", message));
         }
         Ok(Demand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
@@ -196,7 +196,7 @@ impl Contact {
         let signed = self.witness.voted().map_err(error::internal)?;
         if applied < signed {
             let message =
-                format!("the ledger is at entry {applied} of {signed}, and catches up; ask another");
+                format!("this server is catching up (at entry {applied} of {signed}); try another server");
             return Err(error::unavailable(message));
         }
         Ok(())
@@ -244,12 +244,12 @@ impl Contact {
                 return Ok(());
             }
             if self.ledger.tenure().turns_away(&demand.nro) {
-                return Err(error::unavailable("this exchange is being handed to the next epoch: ask again"));
+                return Err(error::unavailable("a reconfiguration is moving this exchange to the new members: retry"));
             }
             let result = match self.hand_in(&command).await {
                 Ok(result) => result,
                 Err(problem) => {
-                    debug!(problem, "a command was not ordered; it is handed in again");
+                    debug!(problem, "failed to commit a command; retrying");
                     self.consensus.leader_changed(RETRY).await;
                     continue;
                 }
@@ -257,7 +257,7 @@ impl Contact {
             let time = Timestamp::from_millis(result.time_millis).unwrap_or(Timestamp::EPOCH);
             let refuses = matches!(result.kind(), Kind::TooLate | Kind::TooEarly | Kind::Invalid);
             if refuses && !self.settles(&result, demand) {
-                debug!(?result, "the leader refuses a command that holds; it is handed in again");
+                debug!(?result, "the leader rejected a valid command; retrying");
                 tokio::time::sleep(RETRY).await;
                 continue;
             }
@@ -295,7 +295,7 @@ impl Contact {
                     |now: &Option<Leader>| now.as_ref().is_some_and(|now| now.id != u64::from(leader));
                 return tokio::select! {
                     result = self.peers.forward(leader, command) => result,
-                    _ = leads.wait_for(is_other) => Err("another node leads by now".to_owned()),
+                    _ = leads.wait_for(is_other) => Err("the leader has changed".to_owned()),
                 };
             }
             Err(other) => return Err(other.to_string()),
@@ -320,7 +320,7 @@ impl Contact {
             let frozen = self.ledger.tenure().reached(|stage| matches!(stage, Stage::Frozen));
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, since) => token,
-                () = frozen => return Err(error::unavailable("the next epoch decides this exchange: ask again")),
+                () = frozen => return Err(error::unavailable("a reconfiguration has moved this exchange to the next epoch: retry")),
             };
             match token {
                 Ok((exchange, token)) => {
@@ -329,7 +329,7 @@ impl Contact {
                     return Ok((exchange, token));
                 }
                 Err(collect::Error::TooFew { needed, found }) => {
-                    debug!(%exchange, needed, found, "too few shares; asking again");
+                    debug!(%exchange, needed, found, "too few signature shares; retrying");
                     self.rounds.stuck(*exchange);
                     missing.get_or_insert_with(metrics::Missing::begin);
                     tokio::time::sleep(RETRY).await;

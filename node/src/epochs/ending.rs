@@ -35,18 +35,18 @@ const MARGIN: Span = Span::from_seconds(20);
 pub enum Error {
     #[error("{problem}")]
     Malformed { field: &'static str, problem: String },
-    #[error("this server has signed no next view")]
+    #[error("this server has not signed a new cluster configuration")]
     Nothing,
     #[error(transparent)]
     Change(#[from] change::Error),
-    #[error("no operator has asked for this next view")]
+    #[error("no operator has requested this new cluster configuration")]
     Unrequested,
-    #[error("an operator has cancelled this change")]
+    #[error("an operator has cancelled this reconfiguration")]
     Cancelled,
     #[error(transparent)]
     Shares(#[from] NewSharesError),
     #[error(
-        "the next epoch is to begin at {found}, and it may between {from} and {until}, by this server's clock"
+        "the next epoch would begin at {found}, but by this server's clock it must begin between {from} and {until}"
     )]
     Start { found: Timestamp, from: Timestamp, until: Timestamp },
     #[error(transparent)]
@@ -94,7 +94,7 @@ impl Asked {
         let shares = NewShares::parse(&request.new_shares);
         let shares = shares.map_err(|error| wrong("new_shares", error.to_string()))?;
         let root = Digest::from_slice(&request.log_root);
-        let root = root.ok_or_else(|| wrong("log_root", "a root has 32 bytes".into()))?;
+        let root = root.ok_or_else(|| wrong("log_root", "a Merkle root must be 32 bytes long".into()))?;
         let from = Timestamp::from_millis(request.from_millis);
         let from = from.ok_or_else(|| wrong("from_millis", "it is after the year 9999".into()))?;
         Ok(Self { change, shares, log: (request.log_size, root), from })
@@ -196,7 +196,7 @@ impl Ending {
             return Ok(true);
         }
         self.files.cancel(change)?;
-        warn!(%change, "an operator has cancelled a change");
+        warn!(%change, "an operator has cancelled a reconfiguration");
         Ok(false)
     }
 
@@ -224,7 +224,7 @@ impl Ending {
             }
             return Err(error.into());
         }
-        warn!(epoch = successor.view.epoch(), from = %asked.from, "this server signs the next view: what is created later is decided by its members");
+        warn!(epoch = successor.view.epoch(), from = %asked.from, "signing the new cluster configuration: its members will decide newer exchanges");
         Ok(successor)
     }
 

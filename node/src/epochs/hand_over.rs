@@ -177,7 +177,7 @@ impl HandOver {
         let will_freeze = witness.may_sign() && ledger.tenure().ends().is_some_and(|end| end.is_agreed);
         // Such a server does not know all that it has signed.
         if witness.is_set_back() || witness.has_lost_store() || !will_freeze && !*self.is_frozen.borrow() {
-            let message = "this server can't tell what it has signed in that epoch";
+            let message = "this server cannot determine what it signed in that epoch";
             return Err(error::precondition("other_epoch", message.into(), &[]));
         }
         match timeout(2 * DRAIN, self.is_frozen.subscribe().wait_for(|is_frozen| *is_frozen)).await {
@@ -250,9 +250,9 @@ impl HandOver {
         ledger.tenure().reach(Stage::Frozen);
         drop(voting);
         let files = files.clone();
-        persist("keeping that this epoch is frozen", move || files.put_frozen()).await;
+        persist("recording that this epoch is frozen", move || files.put_frozen()).await;
         self.is_frozen.send_replace(true);
-        info!("has closed: the next epoch decides what is undecided");
+        info!("epoch closed: the next epoch's members take over the undecided exchanges");
     }
 
     /// Whether the tokens of the last entries have arrived. They need not be verified yet.
@@ -296,22 +296,23 @@ impl HandOver {
             }
             pauses.pause().await;
         }
-        warn!("no leader says where this epoch's log ends: this server closes with what it has");
+        warn!("no leader confirmed the end of this epoch's log: closing the epoch with the local log");
     }
 
     async fn erase_share(&self) {
         if !self.own.files.is_settled() {
             let files = self.own.files.clone();
-            persist("keeping that this epoch is settled", move || files.put_settled()).await;
+            persist("recording that this epoch is settled", move || files.put_settled()).await;
         }
         self.is_settled.store(true, Ordering::Relaxed);
         let witness = self.own.witness.clone();
-        persist("erasing the share", move || witness.erase_share()).await;
+        persist("erasing the key share", move || witness.erase_share()).await;
         if self.own.witness.is_share_erased() {
-            info!("the share is erased: this server only answers for what its epoch has decided");
+            info!("erased the key share of the ended epoch: it now only serves existing verdicts");
         } else {
             warn!(
-                "the share is no longer needed, and is a credential that this server can't erase: destroy it"
+                "the old key share is no longer needed, but this server cannot erase a systemd credential: delete it \
+                 yourself"
             );
         }
     }

@@ -33,17 +33,17 @@ use crate::keys::{self, Held, KeySource as _, Passphrase, ShareFile, public_file
 /// Why a server can't join.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{path}: {problem}; expected the approved change by which this server joins")]
+    #[error("{path}: {problem}; expected the approved change file that adds this server")]
     Change { path: PathBuf, problem: String },
     #[error("{path}: {problem}; expected the cluster's trust file from before the change")]
     Trust { path: PathBuf, problem: String },
     #[error(
-        "the resharing is of another change than this server's: put the same one into the folders of all"
+        "the key resharing is for a different change file than this server's: give all servers the same file"
     )]
     OtherChange,
     #[error(transparent)]
     NotAgreed(#[from] change::Error),
-    #[error("{name} is no member after this change")]
+    #[error("{name} is not a member after this reconfiguration")]
     NotMember { name: String },
     #[error(transparent)]
     Transcript(#[from] TranscriptError),
@@ -52,14 +52,15 @@ pub enum Error {
     #[error(transparent)]
     Share(#[from] keys::Error),
     #[error(
-        "this server is not a member of its epoch yet, and its change is after no loss: the members before it sign the next view"
+        "this server is not a member yet, and this is not a disaster recovery: the previous members must sign the new \
+         configuration"
     )]
     NoLoss,
-    #[error("its share of before is encrypted: open it with `fairpostctl share open`")]
+    #[error("its previous key share is encrypted: unlock it with `fairpostctl share open`")]
     Locked,
-    #[error("this server has none of these new shares")]
+    #[error("this server has no key share from this resharing")]
     NotOfThese,
-    #[error("the next epoch does not begin so: {0}")]
+    #[error("cannot begin the next epoch: {0}")]
     Begun(String),
     #[error(transparent)]
     Files(#[from] known::Error),
@@ -203,7 +204,7 @@ impl Joining {
         let share = before.map(|path| old_share(path, &trust, &identity));
         let share = share.transpose()?.flatten();
         if share.is_none() {
-            warn!("this server has no share of the epoch before: it gets a new one from the others' shares");
+            warn!("this server has no key share of the previous epoch: it will get a new one by resharing");
         }
         std::fs::create_dir_all(&config.data)
             .map_err(|source| Error::Io { path: config.data.clone(), source })?;
@@ -353,12 +354,12 @@ impl Joining {
         let expected = self.0.change.change().epoch();
         if begun.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {
             return Err(Error::Begun(format!(
-                "it is epoch {}, and this server waits for {expected}",
+                "it is for epoch {}, but this server is waiting for {expected}",
                 view.epoch()
             )));
         }
         if !self.0.change.change().leads_to(&begun.trust) {
-            return Err(Error::Begun("the cluster has applied another change than this server's".into()));
+            return Err(Error::Begun("the cluster has applied a different reconfiguration than this server's".into()));
         }
         let mut kept = self.0.kept.lock();
         let files = Files::new(&config.data);
@@ -384,7 +385,7 @@ impl Joining {
             }
             (Some(share), None) => ShareFile::create(&config.share, view, &config.name, &share)?,
             (None, _) => {
-                warn!("the resharing went on without this server: it has no share, and signs nothing")
+                warn!("the key resharing finished without this server: it has no key share and cannot sign")
             }
         }
         let text = armor::encode(armor::TRUST, &begun.trust.to_bytes());
@@ -393,7 +394,7 @@ impl Joining {
         resharings::erase(&config.data)?;
         *kept = None;
         self.destroy_copied_share()?;
-        info!(epoch = view.epoch(), from = %begun.from, "this server's epoch begins");
+        info!(epoch = view.epoch(), from = %begun.from, "reconfiguration complete: starting this server's new epoch");
         Ok(())
     }
 

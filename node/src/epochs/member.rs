@@ -121,7 +121,7 @@ impl Member {
         let (mut newest, mut stop) = (self.newest.subscribe(), self.halted.clone());
         let others = match servers(self.ending.trust.view(), Some(self.index), &self.credentials) {
             Ok(others) => others,
-            Err(error) => return debug!(%error, "the other members can't be asked"),
+            Err(error) => return debug!(%error, "cannot contact the other members"),
         };
         let mut may_move = true;
         while newest.borrow_and_update().view().epoch() == self.ending.trust.view().epoch() {
@@ -130,11 +130,11 @@ impl Member {
             match self.gather(&others, may_move).await {
                 Ok(Some(begun)) => {
                     if let Err(error) = Arc::clone(&self).take_next(begun).await {
-                        debug!(%error, "the next epoch is not taken");
+                        debug!(%error, "failed to adopt the next epoch's configuration");
                     }
                 }
-                Ok(None) => debug!("too few servers have signed the next view alike"),
-                Err(error) => debug!(%error, "nothing comes of what servers say of the next epoch"),
+                Ok(None) => debug!("too few servers have signed the same new configuration"),
+                Err(error) => debug!(%error, "the servers' signatures do not yet yield a valid new configuration"),
             }
             tokio::select! {
                 () = halted(&mut stop) => return,
@@ -210,7 +210,8 @@ impl Member {
         end_epoch(self.ending.ledger.tenure(), signed.as_ref(), Some(begun));
         self.newest.send_replace(Arc::new(begun.trust.clone()));
         self.successor.succession.changed.notify_one();
-        info!(epoch = next.epoch(), from = %begun.from, "the next epoch has its view: its servers decide what is created from then on");
+        info!(epoch = next.epoch(), from = %begun.from, "the new cluster configuration is signed: its members decide \
+            the exchanges created after it begins");
         Ok(true)
     }
 
@@ -227,7 +228,7 @@ impl Member {
     async fn tell(self: Arc<Self>, begun: Begun) {
         let own = Arc::clone(&self);
         if let Ok(Err(error)) = spawn_blocking(move || own.prepare_signed()).await {
-            debug!(%error, "the next server is not made for the change that this one has signed");
+            debug!(%error, "failed to prepare the next epoch for the reconfiguration that this server signed");
         }
         let request = BeginEpochRequest { trust: begun.trust.to_bytes(), starts: begun.starts };
         let others = servers(self.ending.trust.view(), Some(self.index), &self.credentials);

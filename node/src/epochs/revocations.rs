@@ -35,12 +35,12 @@ pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credential
             if let Err(problem) =
                 ApprovedRevocation::parse(&revocation).and_then(|approved| approved.agreed(next))
             {
-                warn!(%problem, "a certificate has to be revoked again: the next epoch has other operators or authorities");
+                warn!(%problem, "a certificate must be revoked again: the next epoch has different operators or CAs");
                 continue;
             }
             let (request, pauses) = (RevokeCertificateRequest { revocation }, Pauses::new());
             while let Err(status) = server.revoke_certificate(timed(request.clone())).await {
-                debug!(%status, "the next server has not taken a revocation yet");
+                debug!(%status, "the next epoch has not accepted a certificate revocation yet");
                 pauses.pause().await;
             }
         }

@@ -60,7 +60,7 @@ pub enum Error {
     Change(#[from] change::Error),
     #[error(transparent)]
     Files(#[from] known::Error),
-    #[error("epoch {epoch} has begun here, by another change")]
+    #[error("epoch {epoch} has already begun on this server, through a different reconfiguration")]
     Begun { epoch: u32 },
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
@@ -124,7 +124,7 @@ impl Succession {
         if fs::read_to_string(&path).is_ok_and(|before| before != text)
             && let Err(error) = write(directory, CONFIG, &text)
         {
-            warn!(%error, "commands will see an outdated configuration of this epoch");
+            warn!(%error, "failed to update this epoch's configuration file: commands will see an outdated one");
         }
         let inside = |path: &Path| directory.join(path);
         let joins = config.joins.map(|joins| Joins {
@@ -266,7 +266,7 @@ impl Successor {
         write(&directory, CHANGE, &armor::encode(armor::CHANGE, &approved.to_bytes()))?;
         // Last: with it the directory counts.
         write(&directory, CONFIG, &text(&directory, &config)?)?;
-        info!(epoch = change.epoch(), address = member.address, "the next epoch is prepared");
+        info!(epoch = change.epoch(), address = member.address, "prepared the directory of the next epoch");
         self.succession.changed.notify_one();
         Ok(true)
     }

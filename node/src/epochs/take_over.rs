@@ -82,11 +82,11 @@ impl TakeOver<'_> {
                 match self.fetch(place, EpochsClient::new(server.clone()), sizes).await {
                     Ok(claims) => {
                         self.tenure.hear(place, claims);
-                        return info!(member = member.name, "has the claims of a member of the epoch before");
+                        return info!(member = member.name, "fetched the list of exchanges that a member of the previous epoch claims");
                     }
-                    Err(Error::NotGiven(status)) => debug!(member = member.name, %status, "gives no claims"),
+                    Err(Error::NotGiven(status)) => debug!(member = member.name, %status, "failed to fetch a previous member's list of claimed exchanges"),
                     Err(Error::NotKept(error)) => {
-                        warn!(member = member.name, %error, "the claims of a member of the epoch before are not kept");
+                        warn!(member = member.name, %error, "failed to store a previous member's list of claimed exchanges");
                         sleep(REST).await;
                     }
                 }
@@ -129,7 +129,7 @@ impl TakeOver<'_> {
             if piece.len() as u64 != PIECE.min(size - offset) {
                 return Err(io::Error::new(
                     ErrorKind::InvalidData,
-                    "a piece has another size than it should",
+                    "a chunk has the wrong size",
                 )
                 .into());
             }

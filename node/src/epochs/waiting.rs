@@ -46,7 +46,7 @@ pub(super) async fn persist<T: Send + 'static, E: Display + Send + 'static>(
     loop {
         match tokio::task::spawn_blocking(work.clone()).await {
             Ok(Ok(done)) => return done,
-            Ok(Err(error)) => warn!(%error, what, "this has failed, and is tried again"),
+            Ok(Err(error)) => warn!(%error, what, "a reconfiguration step failed; retrying"),
             // The process ends.
             Err(_) => {}
         }

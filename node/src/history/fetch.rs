@@ -61,7 +61,7 @@ impl Fetch<'_> {
             self.records().await?;
         }
         if !self.has_all() {
-            return Err(invalid("it has fewer verdicts or proofs than it says"));
+            return Err(invalid("it sent fewer verdicts or proofs than it announced"));
         }
         Ok(self.store.finish(epoch, self.source.completeness.max(own.completeness))?)
     }
@@ -98,7 +98,7 @@ impl Fetch<'_> {
             return Err(invalid("its log has no header"));
         };
         if (header.epoch, header.sequence) != (epoch, after) {
-            return Err(invalid("it sends another log than was asked for"));
+            return Err(invalid("it sent a different log than the one requested"));
         }
         Verifier::new(header.clone(), &self.trust, 0).map_err(invalid)?;
         if self.store.frontier(epoch, after)?.as_ref() != Some(&header.log) {
@@ -170,7 +170,7 @@ fn verify_records(view: &View, page: &[Vec<u8>]) -> Result<Vec<VerdictRecord>, E
         page.iter().map(|bytes| VerdictRecord::parse(bytes)).collect::<Result<_, _>>().map_err(invalid)?;
     let tokens = records.iter().map(|record| record.verify_except_token(view, clock::now()));
     if !view.public_key().verify_batch(&tokens.collect::<Result<Vec<_>, _>>().map_err(invalid)?, &mut OsRng) {
-        return Err(invalid("a token is not the cluster's"));
+        return Err(invalid("a token is not signed with the cluster's key"));
     }
     Ok(records)
 }
@@ -248,7 +248,7 @@ impl Batch {
             let mut kept = Vec::new();
             for bytes in encoded {
                 let Record::Kept(leaf) = Record::parse(&bytes).map_err(invalid)? else {
-                    return Err(invalid("expected what is kept of a leaf"));
+                    return Err(invalid("expected the stored evidence of a log leaf"));
                 };
                 verifier.take(Record::Kept(leaf.clone()), &mut tokens);
                 kept.push(leaf.into());

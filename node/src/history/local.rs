@@ -87,7 +87,7 @@ impl LocalEpoch {
 
     /// Entries from this one on, as many as make a batch.
     fn read(&self, from: u64, until: u64) -> Result<Vec<LoggedEntry>, Error> {
-        let replaced = || Error::Invalid("the ledger was replaced meanwhile".into());
+        let replaced = || Error::Invalid("a snapshot replaced the ledger in the meantime".into());
         let (mut entries, mut size) = (Vec::new(), 0);
         for sequence in from..=until {
             let tally = self.witness.tally(&self.ledger.block_once(sequence)?.ok_or_else(replaced)?)?;
@@ -144,7 +144,7 @@ impl Handle {
         if is_whole && (before.completeness != Completeness::Complete || !local.files.is_copied()) {
             store.finish(epoch, Completeness::Complete)?;
             local.files.put_copied()?;
-            info!(epoch, verdicts = store.state(epoch).verdicts, "the epoch is archived");
+            info!(epoch, verdicts = store.state(epoch).verdicts, "archived the ended epoch in the history store");
         }
         Ok(())
     }

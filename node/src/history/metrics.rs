@@ -10,12 +10,13 @@ const HOLDERS: &str = "fairpost_history_fewest_holders";
 const BACKLOG: &str = "fairpost_history_verdicts_to_fetch";
 
 pub fn describe() {
-    describe_gauge!(MISSING, "Past epochs that this member does not hold completely.");
+    describe_gauge!(MISSING, "Past epochs of which this member has no complete copy.");
     describe_gauge!(
         HOLDERS,
-        "How many current members hold the past epoch that the fewest hold; all members if there is no past epoch."
+        "Number of current members with a copy of the least replicated past epoch; all members if there is no past \
+         epoch."
     );
-    describe_gauge!(BACKLOG, "Verdicts that this member has yet to fetch of the epoch that it is fetching.");
+    describe_gauge!(BACKLOG, "Verdicts left to fetch in the past epoch that this member is replicating.");
 }
 
 impl Handle {

@@ -118,7 +118,7 @@ impl Handle {
         let opened = store::History::path(data).exists().then(|| store::History::open(data, memory));
         let store = match opened.transpose() {
             Err(problem @ (store::Error::Corrupt { .. } | store::Error::Failed { .. })) => {
-                error!(%problem, "the history store is damaged, and is fetched again from the other members");
+                error!(%problem, "the history store is damaged; fetching it again from the other members");
                 set_aside(data)?;
                 None
             }
@@ -242,7 +242,8 @@ impl Handle {
         if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
             && !self.0.is_damaged.swap(true, Ordering::Relaxed)
         {
-            error!(%error, "the history store is damaged; it is fetched again if the other members hold everything");
+            error!(%error, "the history store is damaged; it will be fetched again if the other members have a \
+                complete copy");
         }
     }
 
@@ -360,7 +361,7 @@ fn set_aside(data: &Path) -> io::Result<()> {
     if store.exists() {
         remove(&aside)?;
         fs::rename(&store, &aside)?;
-        info!(path = %aside.display(), "the damaged history store stays there until all epochs are fetched again");
+        info!(path = %aside.display(), "keeping the damaged history store until all epochs are fetched again");
     }
     remove(&data.join(DAMAGE_MARKER))
 }

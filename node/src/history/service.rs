@@ -68,7 +68,7 @@ impl Handle {
             let has_news = self.poll_peers().await;
             let history = self.clone();
             if let Ok(Err(error)) = tokio::task::spawn_blocking(move || history.follow_hand_overs()).await {
-                self.warn_of(&error, "the end of an epoch was not recorded");
+                self.warn_of(&error, "failed to record the end of an epoch");
             }
             if has_news | (std::mem::replace(&mut own, self.holdings()) != own) {
                 news = Instant::now();
@@ -76,7 +76,7 @@ impl Handle {
             if self.0.is_damaged.load(Ordering::Relaxed) && self.others_hold_everything() {
                 match public_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
                     Ok(()) => return,
-                    Err(error) => warn!(%error, "the damaged history store can't be set aside"),
+                    Err(error) => warn!(%error, "failed to move the damaged history store aside"),
                 }
             }
             tokio::select! {
@@ -116,7 +116,7 @@ impl Handle {
         let (mut copies, mut fetches) = (Backoff(BTreeMap::new()), Backoff(BTreeMap::new()));
         loop {
             if let Err(error) = self.import_archives().await {
-                self.warn_of(&error, "an archive was not imported");
+                self.warn_of(&error, "failed to import an archive");
             }
             let trust = self.trust();
             let views: Vec<&View> =
@@ -152,7 +152,7 @@ impl Handle {
         match self.copy_ledger(&local).await {
             Ok(()) if is_last => drop(self.0.copied_last.lock().insert(epoch)),
             Ok(()) => {}
-            Err(error) => self.warn_of(&error, "the ledger of an ended epoch was not archived"),
+            Err(error) => self.warn_of(&error, "failed to archive the ledger of an ended epoch"),
         }
     }
 
@@ -173,7 +173,7 @@ impl Handle {
         let Some(source) = sources.into_iter().find(is_due) else { return false };
         let Some(&(peer, offer)) = offers.get(source.place) else { return false };
         let (started, member) = (Instant::now(), &peer.member.name);
-        info!(epoch, member, verdicts = offer.verdicts, "fetching an epoch");
+        info!(epoch, member, verdicts = offer.verdicts, "fetching the history of a past epoch");
         *self.0.fetching.lock() =
             Some(Progress { epoch, started, verdicts_before: own.verdicts, expected: offer.verdicts });
         let fetched = async {
@@ -181,8 +181,8 @@ impl Handle {
             Fetch { history: self, store, trust, view, peer, offer, source }.run().await
         };
         match fetched.await {
-            Ok(()) => info!(epoch, member, "the epoch is fetched"),
-            Err(error) => self.warn_of(&error, &format!("epoch {epoch} was not fetched from {member}")),
+            Ok(()) => info!(epoch, member, "fetched the history of a past epoch"),
+            Err(error) => self.warn_of(&error, &format!("epoch {epoch} could not be fetched from {member}")),
         }
         *self.0.fetching.lock() = None;
         backoff.start(key(peer));
@@ -218,7 +218,7 @@ impl Handle {
                 })
             });
             if let Ok(Err(error)) = dropping.await {
-                self.warn_of(&error.into(), "statements that are due were not dropped");
+                self.warn_of(&error.into(), "failed to delete signed statements whose retention period has ended");
             }
         }
     }

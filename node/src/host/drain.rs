@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 
 const DRAINED: &str =
-    "an operator drained it: it takes no requests until `fairpostctl member drain --undo NAME`, or a restart";
+    "an operator drained it: it accepts no requests until `fairpostctl member drain --undo NAME`, or a restart";
 const STOPPING: &str = "it is stopping";
 
 /// Whether this node is drained, and why. Clones are the same.

@@ -63,7 +63,7 @@ impl Manager {
             Ok(manager) => manager,
             Err(error) => {
                 let socket = socket.display();
-                warn!(%socket, %error, "the service manager can't be told anything: NOTIFY_SOCKET names no socket");
+                warn!(%socket, %error, "cannot notify systemd: NOTIFY_SOCKET is not a valid socket address");
                 Self::default()
             }
         }

@@ -20,13 +20,13 @@ const MAX_BYTES: usize = 1024;
 /// Why a passphrase is none, or does not open what it should.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("a passphrase has 1 to {MAX_BYTES} bytes, and this one {found}")]
+    #[error("a passphrase must have 1 to {MAX_BYTES} bytes, but this one has {found}")]
     Length { found: usize },
-    #[error("a passphrase is UTF-8 text, and this is none")]
+    #[error("the passphrase is not valid UTF-8")]
     Text,
-    #[error("the passphrase is not the right one")]
+    #[error("wrong passphrase")]
     Wrong,
-    #[error("what is encrypted is damaged: {0}")]
+    #[error("the encrypted data is damaged: {0}")]
     Damaged(String),
 }
 

@@ -32,25 +32,26 @@ pub const PART_LABEL: &str = "FAIRPOST KEY PART";
 /// Why a copy is of no use.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the copy is damaged: {0}")]
+    #[error("the key share backup is damaged: {0}")]
     Cbor(#[from] cbor::Error),
-    #[error("the copy is of cluster {found}, and this is {expected}")]
+    #[error("the key share backup belongs to cluster {found}, but this is {expected}")]
     Cluster { expected: ClusterId, found: ClusterId },
     #[error(
-        "the copy has a share of epoch {found}, and the cluster's newest is {expected}: its shares are others since"
+        "the key share backup is from epoch {found}, but the cluster is in epoch {expected}, which has new shares"
     )]
     Epoch { expected: u32, found: u32 },
     #[error(transparent)]
     Passphrase(#[from] passphrase::Error),
     #[error(transparent)]
     Escrow(#[from] escrow::Error),
-    #[error("the copy is under a passphrase, and operators' keys don't open it")]
+    #[error("the key share backup is encrypted with a passphrase, not with the operators' keys")]
     UnderPassphrase,
     #[error(
-        "the copy is under the operators' keys, and no passphrase opens it: each runs `fairpostctl share key-part`"
+        "the key share backup is encrypted with the operators' keys, not with a passphrase: each operator must run \
+         `fairpostctl share key-part`"
     )]
     UnderOperators,
-    #[error("the copy does not have the identity and the share of a member")]
+    #[error("the backup does not contain a member's identity key and key share")]
     Content,
 }
 
@@ -188,14 +189,14 @@ mod tests {
         let refused = |copy: ShareCopy, passphrase| {
             copy.open(&world.view, CopyKey::Passphrase(passphrase)).map(drop).unwrap_err().to_string()
         };
-        assert!(refused(read(&text).unwrap(), &wrong).contains("not the right one"));
+        assert!(refused(read(&text).unwrap(), &wrong).contains("wrong passphrase"));
         let later = ShareCopy { epoch: 1, ..read(&text).unwrap() };
-        assert!(refused(later, &right).contains("of epoch 1, and the cluster's newest is 0"));
+        assert!(refused(later, &right).contains("from epoch 1, but the cluster is in epoch 0"));
         let other = ShareCopy { cluster: ClusterId::new([9; 32]), ..read(&text).unwrap() };
-        assert!(refused(other, &right).contains("of cluster 0909"));
+        assert!(refused(other, &right).contains("to cluster 0909"));
         let mixed =
             ShareCopy::new(&world.view, &world.identities[1], &world.shares[2], Some(&right)).unwrap();
-        assert!(refused(mixed, &right).contains("does not have"));
+        assert!(refused(mixed, &right).contains("does not contain"));
         let bytes = copy.to_bytes();
         assert!(ShareCopy::parse(&bytes[..bytes.len() - 1]).is_err());
     }

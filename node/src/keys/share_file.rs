@@ -37,40 +37,40 @@ pub enum Error {
     #[error("the file {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     #[error(
-        "the file {path} has mode {mode:04o}; it holds a secret: run `chmod 0600` on it. Where a platform sets \
-         the mode, close it to others and put the id of its group into FAIRPOST_SECRETS_GROUP"
+        "the file {path} has mode {mode:04o}, but it contains a secret: run `chmod 0600` on it. If the platform sets \
+         the mode, remove access for others and set FAIRPOST_SECRETS_GROUP to the file's group ID"
     )]
     Mode { path: PathBuf, mode: u32 },
-    #[error("the file {path} has more than {most} bytes, which is more than any that belongs there")]
+    #[error("the file {path} is too large: the limit is {most} bytes")]
     TooLarge { path: PathBuf, most: u64 },
     #[error("the share file {path}: {problem}")]
     Malformed { path: PathBuf, problem: String },
-    #[error("the share file {path} is of cluster {found}, and this node's is {expected}")]
+    #[error("the share file {path} belongs to cluster {found}, but this server's is {expected}")]
     Cluster { path: PathBuf, expected: ClusterId, found: String },
     #[error("the share file {path} is for member {found} in epoch {epoch}, and this is {expected}")]
     Member { path: PathBuf, expected: String, found: String, epoch: u32 },
     #[error(
-        "the data folder {data} is empty, and the share in {share} has been in use with the databases that were there: is the disk \
-         mounted? If the data are lost for good, so is this node: do not start it without them \
+        "the data directory {data} is empty, but the key share in {share} was already used with databases there: is \
+         the disk mounted? If the data is permanently lost, replace this server: do not start it without its data \
          (docs/incidents.md#a-dead-server)"
     )]
     NoData { data: PathBuf, share: PathBuf },
-    #[error("this node has no share: the key was made without it")]
+    #[error("this server has no key share: the cluster key was generated without it")]
     NoShare,
-    #[error("the share in {path} is encrypted; a passphrase opens it: `fairpostctl share open`")]
+    #[error("the key share in {path} is encrypted; unlock it with `fairpostctl share open`")]
     Encrypted { path: PathBuf },
-    #[error("the share in {path} is erased: its epoch is over")]
+    #[error("the key share in {path} is erased: its epoch is over")]
     Erased { path: PathBuf },
-    #[error("the share in {path} is not encrypted: it needs no passphrase")]
+    #[error("the key share in {path} is not encrypted: it needs no passphrase")]
     NotEncrypted { path: PathBuf },
     #[error("{path}: {source}")]
     Passphrase { path: PathBuf, source: passphrase::Error },
     #[error(
-        "the share {path} is a credential, which the node can't write, and it is not bound to a witness database yet: let `share` \
-         name a file until the node has run with it once, and make the credential of that file"
+        "the key share {path} is a read-only systemd credential, and is not bound to a witness database yet: point \
+         `share` at a file, run the server once, then create the credential from that file"
     )]
     Credential { path: PathBuf },
-    #[error("the share in {path} does not match the cluster's public commitment: restore the right file")]
+    #[error("the key share in {path} does not match the cluster's public commitment: restore the right file")]
     Mismatch { path: PathBuf },
 }
 
@@ -312,9 +312,9 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
             Content::Encrypted(encrypted.map_err(|_| malformed(problem.into()))?)
         }
         (3, None, None) => Content::Erased,
-        (1, ..) => return Err(malformed("format 1 has `share`, and no `encrypted_share`".into())),
-        (2, ..) => return Err(malformed("format 2 has `encrypted_share`, and no `share`".into())),
-        (3, ..) => return Err(malformed("format 3 is what is left of an erased share, and has none".into())),
+        (1, ..) => return Err(malformed("format 1 requires `share`, and no `encrypted_share`".into())),
+        (2, ..) => return Err(malformed("format 2 requires `encrypted_share`, and no `share`".into())),
+        (3, ..) => return Err(malformed("format 3 marks an erased share, and must not contain one".into())),
         (found, ..) => return Err(malformed(format!("format {found}, expected 1 to 3"))),
     };
     Ok((content, witness))
@@ -383,7 +383,7 @@ impl KeySource for ShareFile {
         }
         let (content, witness) = read(&self.path, &self.owner)?;
         if witness != self.witness {
-            let problem = "it is bound to another witness store than when this node started".into();
+            let problem = "it has been bound to a different witness database since this server started".into();
             return Err(Error::Malformed { path: self.path.clone(), problem });
         }
         let share = match (content, passphrase) {
@@ -620,7 +620,7 @@ mod tests {
         let mut other = ShareFile::open(&file("n1"), &world.view, "n1").unwrap();
         other.bind([9; 16]).unwrap();
         let refused = own.unlock(Some(&passphrase)).unwrap_err().to_string();
-        assert!(refused.contains("another witness store"), "{refused}");
+        assert!(refused.contains("a different witness database"), "{refused}");
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub enum TlsError {
     File(#[from] keys::Error),
     #[error("the TLS key {path}: {problem}")]
     Key { path: PathBuf, problem: String },
-    #[error("the TLS key in {path} does not speak for {name}: {source}; restore the right file")]
+    #[error("the TLS key in {path} is not bound to the identity of {name}: {source}; restore the right file")]
     Binding { path: PathBuf, name: String, source: binding::Error },
 }
 
@@ -61,7 +61,7 @@ impl TlsFile {
         let not_after = new.not_after();
         self.0.shown.replace(&new);
         self.0.not_after.store(Arc::new(not_after));
-        info!(?not_after, "new connections show another TLS certificate");
+        info!(?not_after, "reloaded the TLS certificate for new connections");
         Ok(not_after)
     }
 
@@ -69,7 +69,7 @@ impl TlsFile {
         let Ok(mut hangup) = signal(SignalKind::hangup()) else { return };
         while hangup.recv().await.is_some() {
             if let Err(problem) = self.reload() {
-                error!(%problem, "the TLS certificate stays as it is");
+                error!(%problem, "failed to reload the TLS certificate; keeping the current one");
             }
         }
     }

@@ -86,13 +86,13 @@ pub enum Outcome {
 /// Why a whole entry changes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum Void {
-    #[error("the entry's head: {0}")]
+    #[error("the entry's header: {0}")]
     Head(#[from] NotSigned),
     #[error("the entry has sequence {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
-    #[error("the entry follows {found}, and the last head is {expected}")]
+    #[error("the entry follows {found}, but the last entry's header is {expected}")]
     Previous { expected: Digest, found: Digest },
-    #[error("the entry is stamped {found}, before the last one's {last}")]
+    #[error("the entry's timestamp {found} is before the previous entry's, {last}")]
     Time { last: Timestamp, found: Timestamp },
 }
 

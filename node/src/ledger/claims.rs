@@ -33,7 +33,7 @@ pub struct Claims {
 }
 
 fn damaged(problem: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("these are no claims: {problem}"))
+    io::Error::new(ErrorKind::InvalidData, format!("invalid list of claimed exchanges: {problem}"))
 }
 
 impl Claims {
@@ -78,17 +78,17 @@ impl Claims {
         let head = record(&file, 0)?;
         let since = head.strip_prefix(TAG).and_then(|millis| millis.try_into().ok());
         let since = since.map(u64::from_be_bytes).and_then(Timestamp::from_millis);
-        let claims = Self { file, since: since.ok_or_else(|| damaged("the head is another one"))?, count };
+        let claims = Self { file, since: since.ok_or_else(|| damaged("the header is wrong"))?, count };
         let (mut digest, mut before) = (Sha256::new_with_prefix(head), None);
         for exchange in claims.exchanges() {
             let exchange = exchange?;
             if before.replace(exchange) >= Some(exchange) {
-                return Err(damaged("the ids do not ascend"));
+                return Err(damaged("the IDs do not ascend"));
             }
             digest.update(exchange.as_bytes());
         }
         let is_whole = <[u8; 32]>::from(digest.finalize()) == record(&claims.file, count + 1)?;
-        if is_whole { Ok(claims) } else { Err(damaged("the digest at the end is another one")) }
+        if is_whole { Ok(claims) } else { Err(damaged("the digest at the end does not match")) }
     }
 
     /// The file's size.

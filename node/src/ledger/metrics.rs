@@ -11,13 +11,13 @@ const OUTCOMES: [&str; 7] =
 pub fn describe() {
     describe_counter!(
         "fairpost_decisions_total",
-        "Commands that this node's ledger has decided, by what became of them."
+        "Commands applied to this server's ledger, by outcome."
     );
     for outcome in OUTCOMES {
         counter!("fairpost_decisions_total", "outcome" => outcome).absolute(0);
     }
-    describe_gauge!("fairpost_ledger_sequence", "Sequence of the last entry that the ledger has decided.");
-    describe_gauge!("fairpost_evidence_log_size", "Leaves in the evidence log.");
+    describe_gauge!("fairpost_ledger_sequence", "Sequence number of the last entry applied to the ledger.");
+    describe_gauge!("fairpost_evidence_log_size", "Leaves in the evidence log, the Merkle tree of all verdicts.");
 }
 
 /// Counts what became of an entry's commands.

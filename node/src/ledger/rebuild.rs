@@ -77,7 +77,7 @@ impl Held {
     /// If it is something else.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("what is held", 3, "3")?;
+        reader.array_of("the receiver's position", 3, "3")?;
         let (sequence, history) = (reader.uint()?, Digest::new(reader.bytes32("the ledger's history")?));
         let exchanges = read_place(&mut reader)?;
         reader.finish()?;
@@ -191,13 +191,13 @@ impl Rebuild {
         }
         if block.sequence > self.state.sequence {
             return Err(wrong(format!(
-                "block {} comes, and the state says that {} is the last",
+                "received block {}, but the snapshot's state says that {} is the last",
                 block.sequence, self.state.sequence
             )));
         }
         if (sequence > 0 && block.index <= index) || block.time < time || block.time > self.state.time {
             return Err(wrong(format!(
-                "block {} has index {} and time {}, after {index} and {time}, up to {}",
+                "block {} has index {} and time {}, out of order after index {index} and time {time}, or beyond {}",
                 block.sequence, block.index, block.time, self.state.time
             )));
         }
@@ -205,7 +205,7 @@ impl Rebuild {
         for leaf in &block.leaves {
             if leaf.round == Round::FIRST && leaf.time != block.time {
                 return Err(wrong(format!(
-                    "exchange {} has time {}, and its block {}",
+                    "exchange {} has time {}, but its block has {}",
                     leaf.exchange, leaf.time, block.time
                 )));
             }
@@ -214,17 +214,17 @@ impl Rebuild {
         let (size, root) = (self.progress.log.size(), self.progress.log.root());
         if (block.log_size, block.log_root) != (size, root) {
             return Err(wrong(format!(
-                "block {} says log size {} and root {}, its leaves make {size} and {root}",
+                "block {} declares log size {} and root {}, but its leaves give {size} and {root}",
                 block.sequence, block.log_size, block.log_root
             )));
         }
         if block.raised < self.progress.raised {
-            return Err(wrong(format!("the level falls with block {}", block.sequence)));
+            return Err(wrong(format!("block {} lowers the cluster's feature level", block.sequence)));
         }
         let history = block.history_behind(&self.progress.led.1);
         if block.history != history {
             return Err(wrong(format!(
-                "block {} says history {}, and behind the one before it that is {history}",
+                "block {} declares the history digest {}, but the previous block leads to {history}",
                 block.sequence, block.history
             )));
         }
@@ -247,7 +247,7 @@ impl Rebuild {
             ((self.progress.last.0, self.progress.place), (exchange.sequence, exchange.place));
         if expected != found {
             return Err(wrong(format!(
-                "exchange {id} says block and place {found:?}, expected {expected:?}"
+                "exchange {id} declares block and position {found:?}, expected {expected:?}"
             )));
         }
         let leaf = self.progress.awaited.pop_front();
@@ -274,8 +274,8 @@ impl Rebuild {
                 let bytes = exchange.nro.len().saturating_add(exchange.evidence.as_ref().map_or(0, Vec::len));
                 if bytes > 0 || when < due || when > self.latest {
                     return Err(wrong(format!(
-                        "exchange {id} comes without its evidence, dropped at {when}, and it is to be kept until {due}; \
-                         no entry can be of a time after {}",
+                        "exchange {id} lacks its evidence, deleted at {when}, although retention lasts until {due}; \
+                         no entry can be later than {}",
                         self.latest
                     )));
                 }
@@ -300,18 +300,19 @@ impl Rebuild {
         // Without any entry there is no time either.
         if expected != found || self.progress.last.2 != self.state.time {
             return Err(wrong(format!(
-                "the state says {expected:?} at {}, the blocks make {found:?} at {}",
+                "the snapshot's state declares {expected:?} at {}, but its blocks give {found:?} at {}",
                 self.state.time, self.progress.last.2
             )));
         }
         let (expected, found) = ((self.state.head, self.state.history), self.progress.led);
         if expected != found {
             return Err(wrong(format!(
-                "the state says head and history {expected:?}, the blocks have {found:?}"
+                "the snapshot's state declares the header and history digests {expected:?}, but its blocks have \
+                 {found:?}"
             )));
         }
         if self.state.raised != self.progress.raised {
-            return Err(wrong("the state says another level than the last block".into()));
+            return Err(wrong("the snapshot's state and its last block have different feature levels".into()));
         }
         Ok(self.state)
     }
@@ -319,7 +320,7 @@ impl Rebuild {
     fn complete(&self) -> Result<(), Error> {
         match self.progress.awaited.front() {
             None => Ok(()),
-            Some(leaf) => Err(wrong(format!("exchange {} has a leaf and no record", leaf.exchange))),
+            Some(leaf) => Err(wrong(format!("exchange {} is in the evidence log but has no record", leaf.exchange))),
         }
     }
 }

@@ -221,7 +221,7 @@ fn read_raised(reader: &mut Reader<'_>, is_there: bool) -> Result<Option<Level>,
     let found = reader.uint()?;
     let level = u16::try_from(found).ok().and_then(Level::new).ok_or(cbor::Error::Value {
         what: "the cluster's level",
-        expected: "one that this version knows: a newer one does",
+        expected: "one that this version supports: upgrade fairpostd",
         found: found.to_string(),
     })?;
     Ok(Some(level))

@@ -49,28 +49,28 @@ pub enum Error {
     Nro(cose::Error),
     #[error("exchange {0} has no first round")]
     NoFirst(ExchangeId),
-    #[error("exchange {0} has a leaf in the same entry")]
+    #[error("exchange {0} is already decided in the same entry")]
     SameEntry(ExchangeId),
-    #[error("exchange {0} has had the last round that there is")]
+    #[error("exchange {0} has reached the maximum number of voting rounds")]
     NoMore(ExchangeId),
     #[error("statement {place}: {source}")]
     Statement { place: usize, source: cose::Error },
     /// The statements do not stand in ascending order of their signers, so that one may be there twice.
-    #[error("statement {place} is by {found}, which does not come after {before}")]
+    #[error("statement {place} is out of order: its signer {found} must come after {before}")]
     Order { place: usize, before: KeyId, found: KeyId },
     #[error("statement {place}: {source}")]
     Signer { place: usize, source: NotSigned },
-    #[error("statement {place} is about exchange {found}, and the NRO makes {expected}")]
+    #[error("statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for {expected}")]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
     #[error("statement {place} is for round {found}, expected {expected}")]
     Round { place: usize, expected: Round, found: Round },
-    #[error("{found} statements, and it takes {needed}")]
+    #[error("{found} statements, but {needed} are required")]
     Count { needed: usize, found: usize },
-    #[error("statement {place}: the certificate: {source}")]
+    #[error("statement {place}: the quorum certificate: {source}")]
     Certificate { place: usize, source: vote::Error },
     #[error("{verdict} at {time}: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
-    #[error("the certificate's leaf names {expected:?}, and {found:?} was handed in")]
+    #[error("the quorum certificate refers to {expected:?}, but {found:?} was submitted")]
     ForeignEvidence {
         /// The digests that the leaf names: of the NRO and of the evidence.
         expected: (Digest, Option<Digest>),

@@ -384,7 +384,7 @@ fn more_than_the_state_says_is_refused_at_once() {
     ledger.order(&world, after(11), &[world.command(1, Verdict::Refused)]);
     let told = Told { state: whole.state, ..ledger.told() };
     let refused = told.rebuild(&world).unwrap_err().to_string();
-    assert!(refused.contains("block 3 comes, and the state says that 2 is the last"), "{refused}");
+    assert!(refused.contains("received block 3, but the snapshot's state says that 2 is the last"), "{refused}");
 }
 
 #[test]
@@ -402,7 +402,7 @@ fn evidence_may_be_missing_only_once_it_need_not_be_kept() {
     let second = Timestamp::from_millis(due.millis() - 1).unwrap();
     for (when, block) in [(second, 0), (due, 1), (Timestamp::from_millis(due.millis() + 1).unwrap(), 0)] {
         let refused = without(when, block).unwrap_err().to_string();
-        assert!(refused.contains("comes without its evidence"), "{refused}");
+        assert!(refused.contains("lacks its evidence"), "{refused}");
     }
     // Whoever hands on the ledger as it was before the last entry may have dropped by that one's time what was due.
     let mut before = three_exchanges(&world).told();

@@ -50,7 +50,7 @@ impl Ends {
         let records = match place {
             Some(position) => records
                 .up_to(end, &position)
-                .map_err(|error| Error::new("reading the ledger as it was", error))?,
+                .map_err(|error| Error::new("reading an earlier state of the ledger", error))?,
             None => records,
         };
         self.furthest.fetch_max(records.sequence(), Ordering::SeqCst);

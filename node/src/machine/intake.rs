@@ -56,7 +56,7 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Why a snapshot is not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{problem}; it is record {record} of the snapshot")]
+    #[error("{problem} (in record {record} of the snapshot)")]
     At {
         /// Which one it is: the state is the first.
         record: u64,
@@ -68,21 +68,22 @@ pub enum Error {
     Record(#[from] ledger::Error),
     #[error("record of kind {found:?} found, expected {expected}")]
     Kind { expected: &'static str, found: Option<u8> },
-    #[error("the snapshot is of {found}, and here it is {expected}: more than the skew ahead")]
+    #[error("the snapshot is dated {found}, but the local time is {expected}: more than the allowed clock skew ahead")]
     Ahead { expected: Timestamp, found: Timestamp },
-    #[error("{found} members have signed the log {root:?} within {} s, and it takes {expected}", SIGNATURES_TIME.as_secs())]
+    #[error("{found} members confirmed the snapshot's log {root:?} within {} s, but {expected} are required", SIGNATURES_TIME.as_secs())]
     NotVouched { root: Root, expected: usize, found: usize },
     #[error(
-        "{found} other members have committed entry {index} and had the snapshot's history and last head there, and it takes {expected}"
+        "{found} other members have committed entry {index} with the snapshot's history and last header, but \
+         {expected} are required"
     )]
     NotCommitted { index: u64, expected: usize, found: usize },
-    #[error("the last block is of entry {found}, and the snapshot says that it comes up to entry {expected}")]
+    #[error("the snapshot's last block is from entry {found}, but it claims to end at entry {expected}")]
     Beyond { expected: u64, found: u64 },
     #[error("exchange {exchange} comes with round {found}, after {} rounds", last.map_or(0, Round::get))]
     Round { exchange: ExchangeId, last: Option<Round>, found: Round },
-    #[error("the snapshot has the log {found:?}, and here it is {expected:?}: a fork")]
+    #[error("fork detected: the snapshot has the log {found:?}, but this server has {expected:?}")]
     Fork { expected: Root, found: Root },
-    #[error("the snapshot goes on behind {found:?}, and here is {expected:?}: it has to begin anew")]
+    #[error("the snapshot resumes after {found:?}, but this server is at {expected:?}: the transfer must restart")]
     Held { expected: Option<Held>, found: Held },
     #[error(transparent)]
     Store(#[from] store::Error),
@@ -104,7 +105,7 @@ pub(super) async fn take(options: &Options<'_>, applied: Applied, records: Recor
     if let Err(Error::Fork { expected, found }) = &taken {
         throttled!(
             options.reported, "fork" => error,
-            ?expected, ?found, "a member's snapshot contradicts this node's ledger: a fork"
+            ?expected, ?found, "fork detected: a member's snapshot contradicts this server's ledger"
         );
         counter!("fairpost_snapshot_forks_total").increment(1);
     }
@@ -133,7 +134,7 @@ async fn verify(options: &Options<'_>, applied: Applied, mut records: Records) -
     records.accept(move || *here.borrow() < aim.sequence);
     throttled!(
         options.reported, "taken in" => info,
-        sequence = aim.sequence, leaves = aim.size, "a quorum has signed the log of a snapshot: taking it in"
+        sequence = aim.sequence, leaves = aim.size, "receiving a snapshot whose log a quorum has signed"
     );
     let next = records.next().await?;
     let Part { progress, staging, last } = begin(options, next.as_deref()).await?;
@@ -163,10 +164,10 @@ async fn verify(options: &Options<'_>, applied: Applied, mut records: Records) -
         }
         Ok(intake)
     };
-    let stopped = |_| machine::Error::new("taking a snapshot", "the node stops");
+    let stopped = |_| machine::Error::new("receiving a snapshot", "the server is shutting down");
     let Intake { reading, mut staging, last, .. } =
         tokio::task::spawn_blocking(work).await.map_err(stopped)?.inspect_err(|error: &Error| {
-            throttled!(options.reported, "refused" => info, %error, "a snapshot is refused");
+            throttled!(options.reported, "refused" => info, %error, "rejected a snapshot");
         })?;
     let state = reading.finish()?;
     let (expected, found) = (applied.index()?, last.as_ref().map_or(0, |block| block.index));
@@ -336,7 +337,7 @@ impl Intake {
 pub fn describe() {
     describe_counter!(
         "fairpost_snapshot_forks_total",
-        "Snapshots from other members that contradict this node's ledger."
+        "Snapshots from other members that contradict this server's ledger."
     );
     counter!("fairpost_snapshot_forks_total").absolute(0);
 }

@@ -80,7 +80,7 @@ impl Gate {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
         let (index, identity) = self.0.load().member(key).ok_or_else(|| {
-            refuse(format!("only members may call this, and {key} is none in {}", self.0.load().named_in))
+            refuse(format!("only members may call this, and {key} is not a member in {}", self.0.load().named_in))
         })?;
         certificate.speaks_for(&identity).map_err(|error| refuse(error.to_string()))?;
         Ok(index)
@@ -108,7 +108,7 @@ impl Gate {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
         let operator = self.0.load().operator(key).ok_or_else(|| {
-            refuse(format!("only operators may call this, and {key} is none in {}", self.0.load().named_in))
+            refuse(format!("only operators may call this, and {key} is not an operator in {}", self.0.load().named_in))
         })?;
         certificate.speaks_for(&operator).map_err(|error| refuse(error.to_string()))?;
         Ok(key)
@@ -151,7 +151,7 @@ fn certificate<T>(request: &Request<T>) -> Result<Arc<PeerCertificate>, Status> 
     info.and_then(|info| info.peer.clone()).ok_or_else(|| {
         super::error::rejected("no_client_certificate");
         Status::unauthenticated(
-            "this service asks for a TLS client certificate bound to a member's or operator's key",
+            "this service requires a TLS client certificate bound to a member's or operator's key",
         )
     })
 }

@@ -131,7 +131,7 @@ impl MemberClients {
             let (mut client, request) = (member.peer.clone(), timed(TIMEOUT, request.clone()));
             async move {
                 if let Err(status) = within(TIMEOUT, client.suspect(request)).await {
-                    debug!(index, status = describe(&status), "a member was not told of suspicions");
+                    debug!(index, status = describe(&status), "failed to send a member the complaints about the leader");
                 }
             }
         });
@@ -152,10 +152,10 @@ impl MemberClients {
     }
 
     pub async fn forward(&self, leader: u16, command: &Command) -> Result<CommandResult, String> {
-        let member = self.members.get(usize::from(leader)).ok_or("the leader is no member")?;
+        let member = self.members.get(usize::from(leader)).ok_or("the leader is not a member")?;
         let (answer, receiver) = oneshot::channel();
         let forward = Forward { command: command.to_bytes(), parent: Parent::current(), answer };
-        member.commands.try_send(forward).map_err(|_| "too many commands wait for the leader")?;
+        member.commands.try_send(forward).map_err(|_| "too many commands are queued for the leader")?;
         receiver.await.map_err(|_| "the call ended without an answer")?
     }
 }
@@ -217,7 +217,7 @@ pub(crate) async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    let late = || Status::deadline_exceeded(format!("no whole answer within {} ms", limit.as_millis()));
+    let late = || Status::deadline_exceeded(format!("no complete answer within {} ms", limit.as_millis()));
     timeout(limit, call).await.unwrap_or_else(|_elapsed| Err(late()))
 }
 
@@ -238,7 +238,7 @@ impl Members for MemberClients {
     fn cast(&self, votes: Vec<Received>) {
         for (member, index) in self.others() {
             if member.votes.try_send(Cast::Votes(votes.clone())).is_err() {
-                debug!(index, "too many votes wait for a member: some are dropped, and it will ask");
+                debug!(index, "the queue of votes for a member is full: dropping some, which it will request later");
             }
         }
     }
@@ -302,7 +302,7 @@ impl Members for MemberClients {
             queue
                 .map_err(NoShare::None)?
                 .try_send(ask)
-                .map_err(|_| none("too many asks wait for this member"))?;
+                .map_err(|_| none("too many requests are queued for this member"))?;
             receiver.await.map_err(|_| none("the call ended without an answer"))?
         })
     }

@@ -37,7 +37,7 @@ pub fn precondition(reason: &'static str, message: String, metadata: &[(&str, St
 
 /// A receipt came after its exchange's deadline.
 pub fn too_late(expires: Timestamp, time: Timestamp) -> Status {
-    let message = format!("the receipt came at {time}, and the deadline was {expires}");
+    let message = format!("the receipt arrived at {time}, but the deadline was {expires}");
     precondition("too_late", message, &[("expires_millis", expires.millis().to_string())])
 }
 
@@ -64,7 +64,8 @@ pub fn disk_full() -> Status {
     rejected("disk_full");
     let mut details = ErrorDetails::with_retry_info(Some(Duration::from_secs(1)));
     details.set_error_info("DISK_FULL", DOMAIN, HashMap::new());
-    let message = "this node's disk is full: it takes no new exchanges, and goes on giving verdicts and proofs; ask another, or later";
+    let message = "this server's disk is full: it accepts no new exchanges, but still serves verdicts and proofs; try \
+        another server, or retry later";
     Status::with_error_details(Code::Unavailable, message, details)
 }
 
@@ -73,7 +74,7 @@ pub fn overloaded(what: &str, retry: Duration) -> Status {
     rejected("overloaded");
     let mut details = ErrorDetails::with_retry_info(Some(retry));
     details.set_error_info("OVERLOADED", DOMAIN, HashMap::new());
-    let message = format!("{what}; ask again in {} ms, or ask another node", retry.as_millis());
+    let message = format!("{what}; retry in {} ms, or try another server", retry.as_millis());
     Status::with_error_details(Code::ResourceExhausted, message, details)
 }
 
@@ -82,14 +83,14 @@ pub fn deadline(waited: Duration) -> Status {
     rejected("deadline");
     let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(200)));
     let message =
-        format!("no verdict within {} ms; ask again, here or another node: it is safe", waited.as_millis());
+        format!("no verdict within {} ms; it is safe to retry, on this or another server", waited.as_millis());
     Status::with_error_details(Code::DeadlineExceeded, message, details)
 }
 
 pub fn internal(error: impl std::error::Error) -> Status {
-    tracing::error!(%error, "a request failed for a fault of this node");
+    tracing::error!(%error, "a request failed with an internal error");
     rejected("internal");
-    Status::internal("this node has a fault; its log says which. Ask another node")
+    Status::internal("internal error; see this server's log, and try another server")
 }
 
 pub fn evidence(field: &'static str, error: &evidence::Error) -> Status {

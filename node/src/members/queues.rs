@@ -96,7 +96,7 @@ pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::
         tokio::select! {
             ended = open => {
                 let status = ended.err().as_ref().map(describe);
-                debug!(status, "votes did not arrive; their reader will ask");
+                debug!(status, "failed to send votes to a member; it will request them later");
             }
             () = feed => {}
         }
@@ -131,7 +131,7 @@ pub(super) async fn ask(
                     hears.hear_acknowledgements(member, acknowledgements.collect());
                 }
             }
-            Err(status) => debug!(status, "no votes from a member"),
+            Err(status) => debug!(status, "failed to fetch votes from a member"),
         }
     }
 }
@@ -224,7 +224,7 @@ async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<Ask>) {
         waiting.entry(ask.exchange.as_bytes().to_vec()).or_default().push(ask);
     }
     let problem = match within(ALL_SHARES, collect_shares(client, &mut waiting)).await {
-        Ok(()) => "fewer answers than asks".to_owned(),
+        Ok(()) => "fewer responses than requests".to_owned(),
         Err(status) => describe(&status),
     };
     for ask in waiting.into_values().flatten() {
@@ -329,7 +329,7 @@ mod tests {
         timeout(3 * ALL_SHARES, both).await.expect("they end in time");
         // gRPC's own limit ends a call whose answer begins too late, as on a busy machine.
         let is_late =
-            |problem: &str| ["no whole answer", "Timeout expired"].iter().any(|late| problem.contains(late));
+            |problem: &str| ["no complete answer", "Timeout expired"].iter().any(|late| problem.contains(late));
         let problems = [forwarded.await.unwrap().unwrap_err(), share.await.unwrap().unwrap_err().to_string()];
         assert!(problems.iter().all(|problem| is_late(problem)), "{problems:?}");
         serving.abort();

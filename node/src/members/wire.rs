@@ -63,7 +63,7 @@ pub(crate) fn bounded(field: &'static str, found: usize, most: usize) -> Result<
     if found <= most {
         return Ok(());
     }
-    Err(error::bad_field(field, "too_many", format!("{field} has {found} items, at most {most} are taken")))
+    Err(error::bad_field(field, "too_many", format!("{field} has {found} items; the limit is {most}")))
 }
 
 pub(crate) fn token(copy: &TokenCopy) -> VerdictToken {
@@ -78,12 +78,12 @@ pub(crate) fn token(copy: &TokenCopy) -> VerdictToken {
 pub(crate) fn token_copy(message: &VerdictToken) -> Result<TokenCopy, Status> {
     let malformed = |fault: &str| error::bad_field("tokens", "malformed", fault.to_owned());
     let verdict = u8::try_from(message.verdict).ok().and_then(Verdict::from_code);
-    let verdict = verdict.ok_or_else(|| malformed("a verdict's code is 1 to 4"))?;
-    let token = message.token.as_slice().try_into().map_err(|_| malformed("a token has 96 bytes"))?;
+    let verdict = verdict.ok_or_else(|| malformed("a verdict code must be 1 to 4"))?;
+    let token = message.token.as_slice().try_into().map_err(|_| malformed("a token must be 96 bytes long"))?;
     Ok(TokenCopy { exchange: exchange(&message.exchange)?, verdict, token })
 }
 
 pub(crate) fn exchange(id: &[u8]) -> Result<ExchangeId, Status> {
-    let malformed = || error::bad_field("exchange", "malformed", "an exchange id has 32 bytes".into());
+    let malformed = || error::bad_field("exchange", "malformed", "an exchange ID must be 32 bytes long".into());
     ExchangeId::from_slice(id).ok_or_else(malformed)
 }

@@ -43,16 +43,16 @@ pub const OWN: Duration = Duration::from_millis(100);
 /// Why something that is handed over does not hold.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the certificate: {0}")]
+    #[error("the quorum certificate: {0}")]
     Certificate(#[from] vote::Error),
-    #[error("the certificate's leaf names {expected:?}, and {found:?} was handed over")]
+    #[error("the quorum certificate refers to {expected:?}, but came with {found:?}")]
     Evidence { expected: (Digest, Option<Digest>), found: (Digest, Option<Digest>) },
     /// An acknowledgement is by nobody in the view, for something else, or there twice.
-    #[error("the acknowledgement by {0} does not count for this certificate")]
+    #[error("the acknowledgement by {0} does not match this quorum certificate")]
     Acknowledgement(KeyId),
     #[error("an acknowledgement: {0}")]
     Signer(#[from] NotSigned),
-    #[error("{found} members have acknowledged the certificate, and it takes {needed}")]
+    #[error("{found} members have acknowledged the quorum certificate, but {needed} are required")]
     NotAcknowledged { needed: usize, found: usize },
 }
 

@@ -38,9 +38,9 @@ pub enum Gift {
 pub enum NoShare {
     #[error("{0}")]
     None(String),
-    #[error("it has no certificate yet, or may not sign")]
+    #[error("it has no quorum certificate yet, or may not sign")]
     Nothing,
-    #[error("what came is no share: {problem}")]
+    #[error("the response is not a valid signature share: {problem}")]
     Malformed { bytes: Vec<u8>, problem: String },
 }
 

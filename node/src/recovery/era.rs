@@ -99,7 +99,7 @@ async fn begin(most: usize, start: Vec<u8>, beginning: &Beginning, parts: &Parts
         era = number,
         at = first.sequence,
         to,
-        "the members begin their log anew: this node goes on from where it has the same"
+        "the members have reset the Raft log: continuing from the last common entry"
     );
     loop {
         let held = |sequence| fork::held(to, sequence, view, ledger, log).map(|(left, _)| left);

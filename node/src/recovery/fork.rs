@@ -93,7 +93,9 @@ pub enum Error {
     #[error(transparent)]
     Witness(#[from] crate::witness::store::Error),
     #[error(
-        "this node is to go back to entry {to} of the evidence log, and {missing} is not here any more: remove the folder `ledger` (and those whose names begin with `ledger-`) from its data folder; it will take the ledger from the others"
+        "this server must truncate the evidence log to entry {to}, but {missing} is missing: remove the directory \
+         `ledger` (and those whose names begin with `ledger-`) from its data directory; it will fetch the ledger \
+         from the other members"
     )]
     Purged { to: u64, missing: &'static str },
 }
@@ -116,7 +118,7 @@ pub(crate) fn step(
     ledger: &Ledger,
     log: &LogStore,
 ) -> Result<Step, Error> {
-    let purged = || Error::Purged { to, missing: "an entry of the branch" };
+    let purged = || Error::Purged { to, missing: "an entry of the forked branch" };
     let held = |sequence| {
         let (left, is_whole) = held(to, sequence, view, ledger, log)?;
         if is_whole { Ok(left) } else { Err(purged()) }
@@ -153,7 +155,7 @@ fn end(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(Option<u64>, Bytes),
         0 => None,
         to => Some(ledger.block(to)?.ok_or_else(|| purged("its block"))?.index),
     };
-    let position = log.position(kept)?.ok_or_else(|| purged("its place in Raft's log"))?;
+    let position = log.position(kept)?.ok_or_else(|| purged("its position in the Raft log"))?;
     Ok((kept, position))
 }
 
@@ -166,7 +168,7 @@ pub(crate) fn held(
     log: &LogStore,
 ) -> Result<(Left, bool), Error> {
     let purged = |missing| Error::Purged { to, missing };
-    let block = ledger.block(sequence)?.ok_or_else(|| purged("a block of the branch"))?;
+    let block = ledger.block(sequence)?.ok_or_else(|| purged("a block of the forked branch"))?;
     let seen = log.first_seen(block.index)?.unwrap_or(block.time);
     let mut exchanges = Vec::new();
     for leaf in &block.leaves {
@@ -233,12 +235,12 @@ pub(crate) async fn go_back_by(
     if let Some(first) = ledger.block(to.saturating_add(1))?
         && log.first_seen(first.index)?.is_none()
     {
-        return Err(Error::Purged { to, missing: "an entry of the branch" });
+        return Err(Error::Purged { to, missing: "an entry of the forked branch" });
     }
     warn!(
         entries = ledger.state().sequence.saturating_sub(to),
         to,
-        "leaves a branch of the evidence log: what no quorum has signed is undone, and its evidence handed in again"
+        "truncating a forked evidence log: undoing entries that no quorum signed, and resubmitting their requests"
     );
     loop {
         let Step { to: last, left, position } = step(to, most, view, ledger, log)?;
@@ -360,14 +362,15 @@ async fn bring_in(
     let deadline = Signed::<Nro>::parse(&demand.nro).ok().map(|nro| nro.payload().terms.expires);
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "evidence of a branch that was left is in the log again");
+            info!(%exchange, "a request from the truncated fork is in the log again");
             Ok(None)
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "evidence of a branch that was left is refused: the exchange expires after its deadline");
+            warn!(%exchange, ?deadline, "a request from the truncated fork was rejected: the exchange will expire \
+                after its deadline");
             // What is wrong with a certificate may name its person.
-            debug!(%exchange, problem, "why it is refused");
+            debug!(%exchange, problem, "reason for the rejection");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))
         }
     }
@@ -383,13 +386,13 @@ async fn expire(
 ) -> Result<Option<Turn>, Error> {
     let demand = Demand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
-        Handed::Decided => info!(%exchange, "an exchange of a branch that was left has expired"),
+        Handed::Decided => info!(%exchange, "an exchange from the truncated fork has expired"),
         Handed::Missing => {
             return Ok(Some(Turn { from: clock::now(), exchange, expires: Some(deadline) }));
         }
         Handed::Refused(problem) => {
-            warn!(%exchange, "an exchange of a branch that was left does not expire");
-            debug!(%exchange, problem, "why it does not expire");
+            warn!(%exchange, "failed to expire an exchange from the truncated fork");
+            debug!(%exchange, problem, "reason why it did not expire");
         }
     }
     Ok(None)
@@ -417,7 +420,7 @@ async fn order(
     let (mut changed, until) = (ledger.watch(), Instant::now() + AGAIN);
     while ledger.standing(exchange)?.is_none() {
         if !matches!(timeout_at(until, changed.changed()).await, Ok(Ok(()))) {
-            debug!(%exchange, "evidence of a branch is not in the log yet; it is handed in again");
+            debug!(%exchange, "a request from the truncated fork is not in the log yet; retrying");
             return Ok(Handed::Missing);
         }
     }
@@ -441,8 +444,8 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Res
                 let Some(opening) = witness.left_opening(&exchange, round)? else { continue };
                 // Whether that is so the ledger says, the next time.
                 match orders.order(Command::Round(opening)).await {
-                    Ok(()) => debug!(%exchange, %round, "a round of a branch is open again, says the leader"),
-                    Err(problem) => debug!(%exchange, %round, problem, "a round of a branch is not open yet"),
+                    Ok(()) => debug!(%exchange, %round, "the leader reports that a voting round from the truncated fork is open again"),
+                    Err(problem) => debug!(%exchange, %round, problem, "a voting round from the truncated fork is not open again yet"),
                 }
                 tried = true;
             }
@@ -462,11 +465,11 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Res
 pub fn describe() {
     describe_counter!(
         "fairpost_branches_left_total",
-        "How often this node has left a branch of the evidence log that the others do not have."
+        "Times that this server truncated its evidence log to recover from a fork."
     );
     describe_gauge!(
         "fairpost_branch_exchanges",
-        "Exchanges of branches that this node left, whose evidence is yet to be handed in again."
+        "Exchanges from truncated forks that this server has yet to resubmit."
     );
     gauge!("fairpost_branch_exchanges").set(0.0);
 }

@@ -177,7 +177,7 @@ impl Handle {
         let beginning = match checked {
             Ok(Some(beginning)) => beginning,
             Ok(None) => return,
-            Err(problem) => return debug!(from, %problem, "a member shows an era that does not begin so"),
+            Err(problem) => return debug!(from, %problem, "a member sent an invalid log reset"),
         };
         let accepted = self.0.calls.lock().begins(from, &beginning, witness.vouched(), clock::now());
         if !accepted || *begins.borrow() {
@@ -188,11 +188,11 @@ impl Handle {
                 warn!(
                     era = beginning.era,
                     at = first(&beginning).sequence,
-                    "the members begin their log anew"
+                    "the members are resetting the Raft log"
                 );
                 begins.send_replace(true);
             }
-            Err(error) => error!(%error, "the start of an era can't be written"),
+            Err(error) => error!(%error, "failed to store the log reset"),
         }
     }
 
@@ -214,7 +214,7 @@ impl Handle {
                 looked = look => looked,
             };
             if let Err(error) = looked {
-                warn!(%error, "whether this node stands still can't be told");
+                warn!(%error, "failed to check whether the log is stalled");
             }
         }
     }
@@ -281,7 +281,7 @@ impl Handle {
         if own.as_ref().is_some_and(is_fresh) {
             return Ok(());
         }
-        info!(era = number, ?still, "the log is stalled: this node calls for another era");
+        info!(era = number, ?still, "the log is stalled: voting for a log reset");
         let call = Call { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };
         *own = Some((Signed::sign(call, key_id(&identity.verifying_key()), identity), now));
         Ok(())
@@ -333,7 +333,7 @@ impl Handle {
                     prompt += usize::from(took < PROMPT);
                     self.hear(member, news).await;
                 }
-                Err(problem) => debug!(member, problem, "a member tells nothing of eras"),
+                Err(problem) => debug!(member, problem, "failed to ask a member about log resets"),
             }
         }
         prompt
@@ -352,12 +352,12 @@ struct Looks {
 }
 
 pub fn describe() {
-    describe_gauge!("fairpost_era", "How often the members have begun their log anew.");
+    describe_gauge!("fairpost_era", "Times that the members have reset the Raft log.");
     gauge!("fairpost_era").set(0.0);
     describe_gauge!(
         "fairpost_standstill_seconds",
         Unit::Seconds,
-        "For how long something has waited here while no quorum signed a longer log."
+        "How long work has been pending on this server without a new checkpoint signed by a quorum."
     );
     gauge!("fairpost_standstill_seconds").set(0.0);
 }

@@ -74,11 +74,11 @@ impl Service {
             }
             if let Err(error) = dropped {
                 // What the writer meets stops the node by itself.
-                warn!(%error, "signed bytes that are due were not dropped");
+                warn!(%error, "failed to delete signed evidence whose retention period has ended");
             }
             let erasing = async {
                 if let Err(error) = self.erase_due(clock::now()).await {
-                    warn!(%error, "dropped bytes were not erased from the files");
+                    warn!(%error, "failed to erase deleted evidence from the database files");
                     sleep(RETRY.min(self.pause())).await;
                 }
                 sleep_until(beat::next(EVERY)).await;
@@ -106,7 +106,7 @@ impl Service {
         }
         self.witness.erase_dropped().await?;
         self.ledger.put_erasure(Erasure { began: now, kept_from }).await?;
-        info!("dropped bytes were erased from the files");
+        info!("erased deleted evidence from the database files");
         Ok(true)
     }
 
@@ -127,7 +127,7 @@ impl Service {
             }
         };
         if dropped > 0 {
-            info!(dropped, "signed bytes were dropped: the time for which they are kept is over");
+            info!(dropped, "deleted signed evidence whose retention period has ended");
         }
         ended?;
         let (mut next, end) = (self.witness.kept_from()?, self.ledger.kept_from()?);
@@ -185,7 +185,7 @@ impl Service {
 pub fn describe() {
     describe_counter!(
         "fairpost_evidence_dropped_total",
-        "Exchanges whose signed bytes were dropped, because the view's retention was over."
+        "Exchanges whose signed evidence was deleted at the end of the retention period."
     );
     counter!("fairpost_evidence_dropped_total").absolute(0);
 }

@@ -57,7 +57,7 @@ pub(super) async fn run(
     let owner = store::Identity { node: config.name.clone(), cluster: group };
     let folder = match Folder::open(&paths.log, &owner) {
         Err(store::Error::OtherCluster { found, .. }) => {
-            warn!(proposal = %found, "another proposal has taken the place of this one: what is left of its ceremony goes");
+            warn!(proposal = %found, "the cluster proposal was replaced: discarding the state of its key ceremony");
             remove_log(paths)?;
             Folder::open(&paths.log, &owner)?
         }
@@ -118,10 +118,10 @@ pub(super) async fn run(
         name = config.name,
         address = %config.listen,
         proposal = %proposal.digest(),
-        "waiting for the key ceremony: `fairpostctl key ceremony` begins it"
+        "waiting for the key ceremony: start it with `fairpostctl key ceremony`"
     );
     manager.ready();
-    manager.status("waiting for the key ceremony: `fairpostctl key ceremony` begins it");
+    manager.status("waiting for the key ceremony: start it with `fairpostctl key ceremony`");
 
     let (stopping, stopped) = tokio::sync::oneshot::channel();
     let mut serving = tokio::spawn(router.serve_with_incoming_shutdown(incoming, async {
@@ -136,7 +136,7 @@ pub(super) async fn run(
         () = raft.stopped() => Err(Error::Fatal(super::RAFT_STOPPED.into())),
         served = &mut serving => Err(match served {
             Ok(Err(error)) => error.into(),
-            _ => Error::Fatal("the ceremony's server ended".into()),
+            _ => Error::Fatal("the key ceremony's gRPC server stopped".into()),
         }),
     };
     let made = match ended {
@@ -167,7 +167,7 @@ pub(super) async fn run(
     // First: a disk that failed is the better reason.
     match joined {
         Ok(Ok(ended)) => ended?,
-        _ => return Err(Error::Fatal("the log's writer broke off".into())),
+        _ => return Err(Error::Fatal("the Raft log's writer thread failed".into())),
     }
     let made = made?;
     if made {

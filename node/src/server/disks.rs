@@ -76,7 +76,7 @@ impl Disks {
         for ended in joined.await.map_err(|error| Error::Fatal(error.to_string()))? {
             match ended {
                 Ok(ended) => ended?,
-                Err(_) => return Err(Error::Fatal("a writer's thread panicked".into())),
+                Err(_) => return Err(Error::Fatal("a database writer thread panicked".into())),
             }
         }
         Ok(())

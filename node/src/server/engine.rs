@@ -195,7 +195,7 @@ impl Engine {
             match fork::plan(to, ledger, &self.log).await {
                 Ok(()) => self.restart = Some(Stopped::ToGoBack),
                 Err(error) => {
-                    let problem = format!("to which entry this node goes back can't be written: {error}");
+                    let problem = format!("failed to record where to truncate the forked log: {error}");
                     signals.fatal.send_replace(Some(problem));
                 }
             }
@@ -239,7 +239,7 @@ impl Engine {
         let (space, full) = (self.disks.space.clone(), self.disks.full.load(Ordering::SeqCst));
         let closed = self.disks.close().await;
         if full && space.has_reserve() {
-            warn!("the disk is full: this node starts again in the room that it had in reserve");
+            warn!("the disk is full: restarting with the reserved disk space");
             return Ok(Stopped::ToUseRoom);
         }
         closed?;

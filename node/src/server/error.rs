@@ -16,8 +16,8 @@ pub enum Error {
     #[error("{what} {path}: {problem}")]
     File { what: &'static str, path: PathBuf, problem: String },
     #[error(
-        "there is neither a trust file at {trust} nor a proposal at {proposal}: put the approved proposal there, start all its \
-         nodes, and run `fairpostctl key ceremony`"
+        "there is neither a trust file at {trust} nor a proposal at {proposal}: put the approved proposal there, \
+         start all its servers, and run `fairpostctl key ceremony`"
     )]
     NoCluster { trust: PathBuf, proposal: PathBuf },
     #[error("the proposal {path}: {problem}")]
@@ -27,7 +27,7 @@ pub enum Error {
     #[error("the trust file {path}: {source}")]
     Trust { path: PathBuf, source: trust::Error },
     #[error(
-        "the cluster is of level {found}, and this fairpostd, {}, knows none above {}: install a newer one",
+        "the cluster is at feature level {found}, but this fairpostd, {}, supports only up to {}: install a newer one",
         env!("CARGO_PKG_VERSION"),
         Level::NEWEST
     )]
@@ -35,7 +35,8 @@ pub enum Error {
     #[error("the cluster has no member {name:?}; its members are {members}")]
     NoMember { name: String, members: String },
     #[error(
-        "the identity key in {path} is {found}, and in {trust} the key of {name} is {expected}: restore the right file"
+        "the identity key in {path} is {found}, but {trust} lists {name} with the key {expected}: restore the right \
+         file"
     )]
     Identity { path: PathBuf, name: String, trust: PathBuf, expected: KeyId, found: KeyId },
     #[error(transparent)]
@@ -46,9 +47,9 @@ pub enum Error {
     Telemetry(#[from] telemetry::Error),
     #[error(transparent)]
     Joining(#[from] epochs::joining::Error),
-    #[error("what this server knows of other epochs: {0}")]
+    #[error("the stored state of other epochs: {0}")]
     Epochs(#[from] epochs::known::Error),
-    #[error("the history: {0}")]
+    #[error("the history store: {0}")]
     History(#[from] crate::history::Error),
     #[error(transparent)]
     Store(#[from] store::Error),
@@ -56,7 +57,7 @@ pub enum Error {
     Share(#[from] keys::Error),
     #[error(transparent)]
     Witness(#[from] witness::store::Error),
-    #[error("the log: {0}")]
+    #[error("the Raft log: {0}")]
     Log(#[from] consensus::LogError),
     #[error(transparent)]
     Fork(#[from] fork::Error),
@@ -70,6 +71,6 @@ pub enum Error {
     Tls(String),
     #[error("gRPC: {0}")]
     Serve(#[from] tonic::transport::Error),
-    #[error("the node stopped because {0}")]
+    #[error("the server stopped because {0}")]
     Fatal(String),
 }

@@ -75,12 +75,12 @@ pub(super) fn load_share(
         opened => opened?,
     };
     if let Err(problem) = ShareFile::sweep(&config.share) {
-        error!(%problem, "what a crash may have left beside the share is not destroyed");
+        error!(%problem, "failed to destroy temporary copies of the key share that a crash may have left");
     }
     if let (Held::Locked, Some(path)) = (share.held(), &config.passphrase) {
         let opened = keys::read_passphrase(path).and_then(|passphrase| share.unlock(Some(&passphrase)));
         if let Err(problem) = opened {
-            error!(%problem, "the share stays closed");
+            error!(%problem, "the key share remains locked");
         }
     }
     Ok(Box::new(share))

@@ -151,7 +151,7 @@ impl Host {
         tasks: &mut JoinSet<()>,
     ) -> Result<BoxFuture<'static, Result<(), tonic::transport::Error>>, Error> {
         let (listeners, routes) =
-            self.unserved.take().ok_or_else(|| Error::Fatal("it serves already".into()))?;
+            self.unserved.take().ok_or_else(|| Error::Fatal("it is already serving".into()))?;
         let limits = &self.config().limits;
         let incoming =
             incoming(UnboundedReceiverStream::new(listeners), &self.credentials, limits, &self.gate)?;
@@ -218,7 +218,7 @@ fn with_reflection(routes: Routes) -> Result<Routes, Error> {
             .register_encoded_file_descriptor_set(fairpost_api::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let not_set_up = |error| Error::Fatal(format!("reflection can't be set up: {error}"));
+    let not_set_up = |error| Error::Fatal(format!("failed to set up gRPC reflection: {error}"));
     let reflection = described().build_v1().map_err(not_set_up)?;
     // Python's client, among others, knows reflection only by its older name.
     let older = described().build_v1alpha().map_err(not_set_up)?;

@@ -61,8 +61,7 @@ fn incoming_options(limits: &Limits) -> IncomingOptions {
             files,
             asked = limits.connections,
             most,
-            "fewer connections than limits.connections asks \
-             for: the process may open too few files (ulimit -n)"
+            "allowing fewer connections than limits.connections: the open file limit is too low (ulimit -n)"
         );
     }
     IncomingOptions {

@@ -92,7 +92,7 @@ impl Supervisor {
         });
         deleting.await.map_err(|error| Error::Fatal(error.to_string()))??;
         self.slots.remove(&key);
-        info!(epoch, "the epoch has retired");
+        info!(epoch, "retired an ended epoch and deleted its databases");
         Ok(())
     }
 

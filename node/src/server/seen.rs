@@ -28,7 +28,7 @@ impl witness::FirstSeen for consensus::LogStore {
         match Self::first_seen(self, index) {
             Ok(seen) => seen,
             Err(error) => {
-                tracing::error!(index, %error, "the log does not tell when it first saw an entry");
+                tracing::error!(index, %error, "failed to read an entry's arrival time from the Raft log");
                 None
             }
         }
@@ -38,7 +38,7 @@ impl witness::FirstSeen for consensus::LogStore {
         match Self::proposal(self, index) {
             Ok(proposal) => proposal,
             Err(error) => {
-                tracing::error!(index, %error, "the log does not tell what an entry says");
+                tracing::error!(index, %error, "failed to read an entry from the Raft log");
                 None
             }
         }

@@ -143,7 +143,7 @@ impl Supervisor {
         self.engines().for_each(Engine::halt);
         halt.send_replace(true);
         if !serving.is_finished() && timeout(CLOSE, &mut serving).await.is_err() {
-            info!("calls still open are cut off");
+            info!("closing the calls that are still open");
             serving.abort();
         }
         Box::pin(self.close(ended)).await
@@ -178,7 +178,7 @@ impl Supervisor {
         self.follow_trust();
         self.promote();
         if let Err(error) = Box::pin(self.retire_oldest()).await {
-            warn!(%error, "an epoch has not retired");
+            warn!(%error, "failed to retire an ended epoch");
         }
         Ok(true)
     }
@@ -270,7 +270,7 @@ impl Supervisor {
             Ok(state) => state,
             Err(error) if self.is_vital(key) => return Err(error),
             Err(error) => {
-                error!(%error, "an epoch other than the current one does not start");
+                error!(%error, "an epoch other than the current one failed to start");
                 counter!(FAILURES).increment(1);
                 State::Due(Instant::now() + RETRY)
             }
@@ -300,12 +300,12 @@ impl Supervisor {
             Due::Change(_) => (
                 host.gate.clone(),
                 None,
-                "waiting for the change by which it joins: `fairpostctl change apply` brings it",
+                "waiting for the reconfiguration that adds this server: run `fairpostctl change apply`",
             ),
             Due::Epoch(trust, change) => (
                 Gate::of_change(trust.view(), change.change().next()),
                 Some(Joining::new(&config, trust, change, Arc::clone(&host.succession.identity))?),
-                "waiting for the next epoch: `fairpostctl change apply` brings it about",
+                "waiting for the next epoch: start it with `fairpostctl change apply`",
             ),
         };
         info!(waits);
@@ -396,13 +396,13 @@ impl Supervisor {
 
     /// Lets requests that are under way finish, under another leader.
     async fn drain(&self) -> Result<Stopped, Error> {
-        info!("asked to stop");
+        info!("shutdown requested");
         self.host.drain.stop();
         let finished = async {
             tokio::join!(join_all(self.engines().map(Engine::give_up_lead)), self.host.admission.finish())
         };
         if timeout(DRAIN, finished).await.is_err() {
-            info!("requests still under way are dropped");
+            info!("dropping the requests that are still in flight");
         }
         Ok(Stopped::Asked)
     }

@@ -11,11 +11,13 @@ pub fn describe() {
     describe_gauge!(
         MARK,
         Unit::Bytes,
-        "With less than so many free bytes this node takes no new exchanges (fairpost_disk_free_bytes)."
+        "Free disk space, in bytes, below which this server accepts no new exchanges (compare \
+         fairpost_disk_free_bytes)."
     );
     describe_gauge!(
         FULL,
-        "1 if this node takes no new exchanges because its disk is full; 2 if it does not follow the others either. It goes on giving proofs."
+        "1 if this server accepts no new exchanges because its disk is full; 2 if it has also stopped replicating. It \
+         still serves proofs."
     );
     gauge!(FULL).set(0.0);
 }

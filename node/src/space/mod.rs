@@ -89,7 +89,7 @@ impl Handle {
         if space.free < reserve.bytes() / 2 && reserve.kept() > 0 {
             warn!(
                 free_mib = space.free >> 20,
-                "the disk is full: the databases open in the room that was kept for that"
+                "the disk is full: using the reserved space to open the databases"
             );
             reserve.lend()?;
         }
@@ -142,7 +142,7 @@ impl Handle {
             && let Err(error) = inner.reserve.keep()
             && !matches!(error, store::Error::DiskFull { .. })
         {
-            warn!(%error, "no room can be reserved on this disk: this node may not start when it is full");
+            warn!(%error, "failed to reserve disk space: this server may not start when the disk is full");
             inner.without.store(true, Ordering::Relaxed);
         }
         let space = inner.reserve.space()?;
@@ -189,7 +189,7 @@ impl Service {
             match spawn_blocking(move || space.look()).await {
                 Ok(Ok(Some(takes))) => self.follow(takes),
                 Ok(Ok(None)) => self.look_for_failures(),
-                Ok(Err(error)) => warn!(%error, "how much room the disk has is not known"),
+                Ok(Err(error)) => warn!(%error, "failed to determine the free disk space"),
                 // The process ends.
                 Err(_) => return,
             }
@@ -203,7 +203,7 @@ impl Service {
         }
         let failures = self.databases.iter().map(Database::failures).fold(self.ledger.failures(), u64::max);
         if failures > 0 {
-            warn!(failures, "there was no room for a database to merge its files: this node starts again");
+            warn!(failures, "a database compaction ran out of disk space: restarting");
             self.fails.send_replace(true);
         }
     }
@@ -216,20 +216,21 @@ impl Service {
                 if !self.drain.is_drained() {
                     self.consensus.rest_no_more();
                 }
-                info!(free_mib, "there is room on the disk: this node takes new exchanges");
+                info!(free_mib, "there is enough disk space: accepting new exchanges");
             }
             Takes::NothingNew => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
-                    "the disk is almost full: this node takes no new exchanges; make room, and it goes on by itself"
+                    "the disk is almost full: rejecting new exchanges; free some space, and the server resumes \
+                     automatically"
                 );
             }
             Takes::Nothing => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
-                    "the disk is full: this node does not follow the others; make room, and it goes on by itself"
+                    "the disk is full: replication has stopped; free some space, and the server resumes automatically"
                 );
             }
         }

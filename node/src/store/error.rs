@@ -7,7 +7,7 @@ use fairpost_proto::ids::{ClusterId, Digest};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error(
-        "{} is in use: another fairpostd uses this folder; stop it, or give this node a folder of its own",
+        "{} is in use: another fairpostd uses this directory; stop it, or give this server its own directory",
         path.display()
     )]
     InUse { path: PathBuf },
@@ -15,62 +15,63 @@ pub enum Error {
     NotWritable { path: PathBuf, reason: String },
     /// The file system is read-only: mounted so, turned so by an error of the disk, or shown so by the sandbox of systemd's unit.
     #[error(
-        "the disk of {} is read-only: {reason}; see why (an error of the disk turns its file system read-only: check it; \
-         systemd's unit lets a node write only below its StateDirectory and ReadWritePaths), \
-         make it writable and start this node again", path.display()
+        "the disk of {} is read-only: {reason}; check for disk errors, which remount a file system read-only, and for \
+         systemd's sandbox, which allows writes only below StateDirectory and ReadWritePaths; make it writable and \
+         restart this server", path.display()
     )]
     ReadOnly { path: PathBuf, reason: String },
-    #[error("the disk of {} is full: {reason}; free some space and start this node again", path.display())]
+    #[error("the disk of {} is full: {reason}; free some space and restart this server", path.display())]
     DiskFull { path: PathBuf, reason: String },
     #[error(
-        "the disk of {} is almost full, with {free_mib} MiB free: this node takes no new exchanges, and goes on giving verdicts and \
-         proofs. Make room: it goes on by itself", path.display()
+        "the disk of {} is almost full, with {free_mib} MiB free: this server accepts no new exchanges, but still \
+         serves verdicts and proofs. Free some space, and it resumes automatically", path.display()
     )]
     NoRoom { path: PathBuf, free_mib: u64 },
     #[error(
-        "{} is damaged: {reason}; check the disk, and do not start this node from an older copy of it",
+        "{} is damaged: {reason}; check the disk, and do not start this server from an older copy of it",
         path.display()
     )]
     Corrupt { path: PathBuf, reason: String },
     #[error(
-        "{} is the data folder of node {found}, not of {expected}; nothing was changed",
+        "{} is the data directory of member {found}, not of {expected}; nothing was changed",
         path.display()
     )]
     OtherNode { path: PathBuf, expected: String, found: String },
     #[error(
-        "{} is a data folder of cluster {found}, not of {expected}; nothing was changed",
+        "{} is a data directory of cluster {found}, not of {expected}; nothing was changed",
         path.display()
     )]
     OtherCluster { path: PathBuf, expected: ClusterId, found: ClusterId },
     #[error(
-        "{} has format {found}, this fairpostd knows {expected}: {}",
+        "{} has format {found}, but this fairpostd supports {expected}: {}",
         path.display(), advice(*expected, *found)
     )]
     Format { path: PathBuf, expected: u32, found: u32 },
     #[error(
-        "after entry {sequence} the ledger's log has the root {expected}, and the snapshot's {found:?}: a fork"
+        "fork detected: after entry {sequence} the ledger's log has the root {expected}, but the snapshot's has \
+         {found:?}"
     )]
     Fork { sequence: u64, expected: Digest, found: Option<Digest> },
     #[error(
-        "{} holds databases but no {file}: it is not whole, restore that file or use an empty folder",
+        "{} contains databases but no {file}: restore that file, or use an empty directory",
         path.display()
     )]
     NoIdentity { path: PathBuf, file: &'static str },
     #[error("{}: {reason}", path.display())]
     Failed { path: PathBuf, reason: String },
-    #[error("{} has no column {column}: this is a fault in fairpostd", path.display())]
+    #[error("{} has no column {column}: this is a bug in fairpostd", path.display())]
     NoColumn { path: PathBuf, column: &'static str },
     /// The writer was closed: the node is shutting down.
-    #[error("the {store} database takes no more writes: this node is shutting down")]
+    #[error("the {store} database accepts no more writes: this server is shutting down")]
     Closed { store: &'static str },
-    #[error("the thread that writes the {store} database broke down; this node has to stop")]
+    #[error("the writer thread of the {store} database failed; this server has to stop")]
     Panicked { store: &'static str },
 }
 
 /// What to do with a folder of another format.
 const fn advice(expected: u32, found: u32) -> &'static str {
     if found < expected {
-        "nothing leads from one to the other; use the version that wrote it, or make a new cluster with this one"
+        "there is no migration between them; use the version that wrote it, or create a new cluster with this one"
     } else {
         "use the version that wrote it, or a newer one"
     }

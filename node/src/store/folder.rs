@@ -145,7 +145,7 @@ impl Folder {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let number = name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok());
             if (number || name == Store::Ledger.name()) && path != current {
-                info!(path = %path.display(), "removing a ledger that is not in use");
+                info!(path = %path.display(), "removing an unused ledger database");
                 fs::remove_dir_all(&path).map_err(|error| Error::io(&path, &error))?;
             }
         }
@@ -180,7 +180,7 @@ impl Stored {
         let mut cluster = [0; 32];
         hex::decode_to_slice(&self.cluster, &mut cluster).map_err(|error| Error::Corrupt {
             path: path.join(IDENTITY),
-            reason: format!("its cluster is no identifier ({error})"),
+            reason: format!("its cluster ID is invalid ({error})"),
         })?;
         let found = ClusterId::new(cluster);
         let path = || path.to_owned();
@@ -286,7 +286,7 @@ mod tests {
         let first = Folder::open(&path, &identity("alpha", 1)).unwrap();
         let second = Folder::open(&path, &identity("alpha", 1)).unwrap_err();
         assert_eq!(second, Error::InUse { path: path.clone() });
-        assert!(second.to_string().contains("another fairpostd uses this folder"));
+        assert!(second.to_string().contains("another fairpostd uses this directory"));
         drop(first);
         Folder::open(&path, &identity("alpha", 1)).unwrap();
     }
@@ -316,7 +316,7 @@ mod tests {
         fs::write(path.join(IDENTITY), br#"{"format": 3}"#).unwrap();
         let older = Folder::open(&path, &identity("alpha", 1)).unwrap_err().to_string();
         assert!(
-            older.contains("has format 3, this fairpostd knows 6") && older.contains("a new cluster"),
+            older.contains("has format 3, but this fairpostd supports 6") && older.contains("a new cluster"),
             "{older}"
         );
         for damaged in ["", "{", r#"{"format":4,"node":"alpha","cluster":"00"}"#] {

@@ -115,7 +115,7 @@ impl Drop for Leftover {
         if self.0.load(Ordering::SeqCst)
             && let Err(error) = std::fs::remove_dir_all(&self.1)
         {
-            warn!(path = %self.1.display(), %error, "a ledger that is not in use was not removed; the next start will");
+            warn!(path = %self.1.display(), %error, "failed to remove an unused ledger database; will retry at the next start");
         }
     }
 }
@@ -345,6 +345,6 @@ mod tests {
         ledger.write(ops, Durability::Synced).await.unwrap();
         drop(ledger);
         let refused = Ledger::open(home).map(drop).unwrap_err();
-        assert!(refused.to_string().contains("stands at entry 0, and has blocks up to entry 1"), "{refused}");
+        assert!(refused.to_string().contains("applied up to entry 0, but has blocks up to entry 1"), "{refused}");
     }
 }

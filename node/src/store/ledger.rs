@@ -768,7 +768,7 @@ fn check_end(database: &Database, state: &State) -> Result<(), Error> {
     if stands == last {
         return Ok(());
     }
-    let reason = format!("it stands at entry {stands}, and has blocks up to entry {last}");
+    let reason = format!("it is applied up to entry {stands}, but has blocks up to entry {last}");
     Err(Error::Corrupt { path: database.path().to_owned(), reason })
 }
 

@@ -43,9 +43,9 @@ pub fn describe() {
     describe_gauge!(
         DISK_FREE_BYTES,
         Unit::Bytes,
-        "Bytes that this node may still write to the file system of its data folder"
+        "Free bytes available to this server on the file system of its data directory"
     );
-    describe_gauge!(DISK_SIZE_BYTES, Unit::Bytes, "Size of the file system of the data folder");
+    describe_gauge!(DISK_SIZE_BYTES, Unit::Bytes, "Size of the file system of the data directory");
 }
 
 /// Records how long one batch took.

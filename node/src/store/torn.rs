@@ -103,7 +103,7 @@ pub(super) fn hole(path: &Path, stamp: Option<Stamp>) -> io::Result<Option<Strin
         let (end, _) = ends(&log);
         if is_followed(&log, end, stamp) {
             let reason =
-                format!("{} has no whole record at byte {end}, but others behind it", path.display());
+                format!("{} has an incomplete record at byte {end}, followed by other records", path.display());
             return Ok(Some(reason));
         }
     }
@@ -138,7 +138,7 @@ pub(super) fn cut(path: &Path, stamp: Option<Stamp>) -> io::Result<bool> {
     warn!(
         file = %newest.display(),
         bytes = log.len() - begin,
-        "dropped the last record, which was not written to its end: nobody was told that it was saved"
+        "dropped a torn last record from the write-ahead log; it was never acknowledged"
     );
     Ok(true)
 }

@@ -87,7 +87,7 @@ impl Writer {
             let run = AssertUnwindSafe(|| run(&mut sink, &mut receiver, store, &failed));
             let ended = catch_unwind(run).unwrap_or_else(|_| Err(Error::Panicked { store: store.name() }));
             if let Err(error) = &ended {
-                tracing::error!(store = store.name(), %error, "the store cannot write");
+                tracing::error!(store = store.name(), %error, "a database write failed");
                 let _ = failed.set(error.clone());
                 on_fatal(error);
             }

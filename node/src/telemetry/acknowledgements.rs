@@ -53,7 +53,8 @@ impl Acknowledgements {
         describe_gauge!(
             METRIC,
             Unit::Seconds,
-            "Until when operators know of this alarm of this member, since 1970; 0 if nobody has said so."
+            "Unix time until which operators have acknowledged this alarm of this member; 0 if it is not \
+             acknowledged."
         );
         for member in view.members() {
             for kind in Kind::ALL.into_iter().filter(|kind| kind.is_members()) {
@@ -62,7 +63,7 @@ impl Acknowledgements {
         }
         let path = data.join(FILE);
         let kept = read(&path).unwrap_or_else(|problem| {
-            warn!(path = %path.display(), problem, "what operators have acknowledged can't be read: acknowledge it again");
+            warn!(path = %path.display(), problem, "failed to read the alarm acknowledgements: acknowledge the alarms again");
             vec![]
         });
         for Acknowledgement { member, alarm, until_millis, .. } in &kept {
@@ -77,7 +78,7 @@ impl Acknowledgements {
             && let Ok(text) = std::fs::read(before.join(FILE))
             && let Err(error) = public_file::write(&data.join(FILE), &text)
         {
-            warn!(%error, "what operators have acknowledged is not kept: acknowledge it again");
+            warn!(%error, "failed to store the alarm acknowledgements: acknowledge the alarms again");
         }
     }
 
@@ -95,7 +96,7 @@ impl Acknowledgements {
         public_file::write(&self.0.path, &serde_json::to_vec_pretty(&form)?)?;
         *kept = form.acknowledged;
         show(&member, &alarm, until);
-        info!(member, alarm, until, by, "an operator says whether this alarm is known");
+        info!(member, alarm, until, by, "an operator changed the acknowledgement of an alarm");
         Ok(())
     }
 

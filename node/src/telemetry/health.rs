@@ -146,12 +146,12 @@ impl Service {
     async fn look(&self, disk: Option<String>) -> (Option<String>, Vec<Check>) {
         let Contact { consensus, witness, drain, .. } = &self.own.contact;
         let raft = (!consensus.is_healthy().await).then(|| {
-            "Raft does not answer: it has stopped, and this node's log says why, or it waits for a disk that hangs".to_owned()
+            "Raft does not answer: either it has stopped (see this server's log), or it is blocked on a hung disk".to_owned()
         });
         let leader = match consensus.leader() {
             None => Some("no leader is known"),
             Some(_) if consensus.leads_nobody() => {
-                Some("no majority answers this node, which leads: others may follow another leader")
+                Some("this server is the leader, but no majority answers it: the others may follow another leader")
             }
             Some(_) => None,
         };
@@ -190,13 +190,13 @@ impl Service {
         match tokio::time::timeout(DISK, self.own.contact.ledger.probe()).await {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some(format!("the disk has not taken a write for {} s", DISK.as_secs())),
+            Err(_) => Some(format!("the disk has not completed a write for {} s", DISK.as_secs())),
         }
     }
 }
 
 pub fn describe() {
-    metrics::describe_gauge!("fairpost_has_leader", "1 if this node knows a leader.");
+    metrics::describe_gauge!("fairpost_has_leader", "1 if this server knows a leader.");
 }
 
 #[cfg(test)]

@@ -36,9 +36,10 @@ impl Life {
 
     pub(super) fn not_ready(&self) -> Option<String> {
         let because = match self {
-            Self::Starting => "it opens its databases",
+            Self::Starting => "it is opening its databases",
             Self::Ceremony => {
-                "it waits for the key ceremony, which makes the cluster's key: `fairpostctl key ceremony` begins it"
+                "it is waiting for the key ceremony, which generates the cluster's key: start it with `fairpostctl \
+                 key ceremony`"
             }
             Self::Running(running) => return running.own.health.not_ready(),
             Self::Stopping => "it is stopping",

@@ -55,7 +55,7 @@ pub(super) async fn serve(listener: TcpListener, router: Router) {
         let router = router.clone();
         tokio::spawn(async move {
             if timeout(WHOLE, connection(stream, router, is_remote)).await.is_err() {
-                debug!("a connection for metrics or the status page was cut: it took too long");
+                debug!("a connection for metrics or the status page timed out");
             }
             drop(place);
         });
@@ -75,7 +75,7 @@ async fn connection(stream: TcpStream, router: Router, is_remote: bool) {
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = poll_fn(|context| connection.poll_without_shutdown(context)).await {
-        debug!(%error, "a connection for metrics or the status page broke off");
+        debug!(%error, "a connection for metrics or the status page failed");
     }
     let mut stream = connection.into_parts().io.into_inner();
     if stream.shutdown().await.is_ok() {

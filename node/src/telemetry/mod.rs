@@ -51,7 +51,7 @@ pub use verdicts::{Handle as Verdicts, Service as CountVerdicts};
 pub enum Error {
     #[error(transparent)]
     Exporter(#[from] BuildError),
-    #[error("metrics are recorded already in this process, which runs another node")]
+    #[error("another server in this process is already recording metrics")]
     Recorder,
     #[error("can't serve metrics on {address}: {source}; is another process using the port?")]
     Listen { address: SocketAddr, source: std::io::Error },

@@ -86,8 +86,8 @@ fn host<B>(request: &Request<B>) -> Result<(), Response<Body>> {
     match request.uri().authority().into_iter().chain([&named]).find(|authority| !is_here(authority)) {
         None => Ok(()),
         Some(_) => {
-            let problem = "this listener answers only to a loopback address or localhost in the Host header; a proxy before it \
-                           has to set that\n";
+            let problem = "this listener answers only to a loopback address or localhost in the Host header; a \
+                reverse proxy must set it\n";
             Err(respond(StatusCode::MISDIRECTED_REQUEST, TEXT, problem.into()))
         }
     }
@@ -118,7 +118,7 @@ async fn nowhere() -> Response<Body> {
 }
 
 async fn wrong_method() -> Response<Body> {
-    respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "nothing can be changed here: GET and HEAD only\n".into())
+    respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "this listener is read-only: GET and HEAD only\n".into())
 }
 
 async fn metrics(State(node): State<Handle>) -> Response<Body> {

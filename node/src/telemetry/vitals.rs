@@ -154,52 +154,54 @@ fn ends(kind: &'static str, not_after: Option<Timestamp>) {
 
 /// Describes this file's metrics to the exporter, and those that never change begin.
 pub fn describe() {
-    describe_gauge!("fairpost_build_info", "1; the label says which version runs.");
+    describe_gauge!("fairpost_build_info", "Always 1; the label gives the running version.");
     gauge!("fairpost_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    describe_gauge!("fairpost_start_time_seconds", Unit::Seconds, "When this process began, since 1970.");
+    describe_gauge!("fairpost_start_time_seconds", Unit::Seconds, "Start time of this process, as Unix time.");
     static STARTED: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
     gauge!("fairpost_start_time_seconds")
         .set(STARTED.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
     describe_gauge!(
         "fairpost_ready",
-        "1 if this node would answer a request: it knows a leader, its share works, its disk takes writes."
+        "1 if this server is ready: it knows a leader, its key share works, and its disk accepts writes."
     );
     gauge!("fairpost_ready").set(0.0);
     describe_gauge!(
         "fairpost_signing",
-        "1 if a verdict can count on this node: it is ready, or would be if it were not drained."
+        "1 if this server counts towards the quorum: it is ready, or would be if it were not drained."
     );
     gauge!("fairpost_signing").set(0.0);
-    describe_gauge!("fairpost_view_epoch", "Epoch of the view that this node has.");
+    describe_gauge!("fairpost_view_epoch", "Epoch (number of the cluster configuration) that this server is in.");
     describe_gauge!(
         "fairpost_epoch_half_ended",
-        "1 if this node has signed the next epoch's view, and too few others have."
+        "1 if this server has signed a new cluster configuration that too few other members have signed."
     );
     describe_gauge!(
         "fairpost_epoch_before_until_timestamp_seconds",
-        "Last deadline of the epoch before this node's, in seconds since 1970; 0 if there is none, or this node holds it."
+        "Latest mail deadline of the previous epoch, as Unix time; 0 if there is none, or this server has a copy of \
+         that epoch."
     );
     describe_gauge!(
         "fairpost_share_to_erase",
-        "1 if this node still has its share of an epoch that has a successor."
+        "1 if this server has not yet erased its key share of a superseded epoch."
     );
-    describe_gauge!("fairpost_members", "Members in the view.");
-    describe_gauge!("fairpost_quorum", "How many members' votes and shares a verdict takes.");
+    describe_gauge!("fairpost_members", "Members in the current cluster configuration.");
+    describe_gauge!("fairpost_quorum", "Quorum size: how many members' votes and signature shares a verdict requires.");
     describe_gauge!(
         "fairpost_certificate_not_after_timestamp_seconds",
         Unit::Seconds,
-        "When the certificate ends, since 1970, by kind: tls, this node's own; anchor, the next of the view's authorities."
+        "Certificate expiry as Unix time, by kind: tls is this server's own; anchor is the trusted CA that expires \
+         first."
     );
     describe_counter!(
         "fairpost_process_cpu_seconds_total",
         Unit::Seconds,
-        "Processor time that this process has used, in whole seconds."
+        "CPU time used by this process, in whole seconds."
     );
     counter!("fairpost_process_cpu_seconds_total").absolute(0);
     describe_gauge!(
         "fairpost_process_resident_memory_bytes",
         Unit::Bytes,
-        "Bytes of this process in memory; on Linux only."
+        "Resident memory of this process, in bytes; Linux only."
     );
 }
 

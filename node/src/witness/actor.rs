@@ -173,23 +173,23 @@ impl Shared {
         let own = self.past.member.index;
         match report {
             Report::EntryRefused { sequence, refusal } => {
-                throttled!(self.reported, (own, "entry") => warn, sequence, %refusal, "does not vote on an entry");
+                throttled!(self.reported, (own, "entry") => warn, sequence, %refusal, "refusing to vote on an entry");
             }
             Report::LeafRefused { leaf, refusal } => throttled!(
                 self.reported, (own, "leaf") => warn,
-                exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "does not vote"
+                exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "refusing to vote on a verdict"
             ),
             Report::Fork { from, signer, sequence, ours, theirs } => throttled!(
                 self.reported, (from, "root") => error,
-                sequence, %signer, %ours, %theirs, "a member's evidence log has another root: a fork"
+                sequence, %signer, %ours, %theirs, "fork detected: a member's evidence log has a different Merkle root"
             ),
             Report::VoteIgnored { from, signer, sequence, problem } => throttled!(
                 self.reported, (from, "vote") => warn,
-                sequence, from, %signer, problem, "a vote does not count"
+                sequence, from, %signer, problem, "ignoring an invalid vote"
             ),
             Report::AcknowledgementIgnored { from, signer, exchange, problem } => throttled!(
                 self.reported, (from, "acknowledgement") => warn,
-                %exchange, from, %signer, problem, "an acknowledgement does not count"
+                %exchange, from, %signer, problem, "ignoring an invalid acknowledgement"
             ),
         }
     }
@@ -226,10 +226,11 @@ impl Actor {
             SigningState::Lost { expected, found } => error!(
                 expected,
                 ?found,
-                "the witness store that the share is bound to is gone: this node serves and signs nothing"
+                "the record of what this key share has signed (witness database) is missing: this server still \
+                 answers, but does not sign"
             ),
             SigningState::RolledBack { own, found } => {
-                error!(own, found, "this node was rolled back: it serves and signs nothing");
+                error!(own, found, "this server's data was rolled back: it still answers, but does not sign");
             }
             _ => {}
         }
@@ -449,10 +450,10 @@ impl Actor {
         self.sync().await?;
         let stated = decided.and_then(|()| {
             let stated = self.shared.engine(|engine| engine.statement(&exchange, round))?;
-            stated.ok_or_else(|| Error::Closed("what it states is not on disk".into()))
+            stated.ok_or_else(|| Error::Closed("failed to store this server's statement for a new voting round".into()))
         });
         if let Err(Error::Refused(refusal)) = &stated {
-            debug!(%exchange, %round, %refusal, "gives no statement");
+            debug!(%exchange, %round, %refusal, "refusing to give a statement for a new voting round");
             self.shared.refusals.add(Asked::Statement, &exchange, round, refusal, (self.shared.clock)());
         }
         // Whoever asked may have given up.
@@ -484,7 +485,7 @@ impl Actor {
                 loop {
                     match members.newest(member).await {
                         Ok(newest) => return (member, newest),
-                        Err(problem) => debug!(member, problem, "a member does not tell what it holds"),
+                        Err(problem) => debug!(member, problem, "rollback check: a member did not report this server's latest signature"),
                     }
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(LONGEST);
@@ -526,13 +527,14 @@ impl Actor {
 /// Logs where the witness stands at its start.
 pub fn announce(handle: &Handle) {
     match handle.closed_because() {
-        None => info!("the share is open: this node votes and signs"),
+        None => info!("the key share is unlocked: this server votes and signs"),
         Some(reason) if !handle.is_closed() => {
             info!(
                 reason,
-                "the share is open: this node votes and signs when enough members have told what they hold of it"
+                "the key share is unlocked: this server will vote and sign once enough members have confirmed that it \
+                 was not rolled back"
             );
         }
-        Some(reason) => warn!(reason, "the share is closed: this node serves and signs nothing"),
+        Some(reason) => warn!(reason, "the key share is unavailable: this server still answers, but does not sign"),
     }
 }

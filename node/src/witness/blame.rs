@@ -66,7 +66,7 @@ const MALFORMED: usize = 1024;
 
 /// The node stops: what was changed last may not be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node stops")]
+#[error("the server is shutting down")]
 pub struct Stopped;
 
 #[derive(Clone)]
@@ -139,7 +139,8 @@ impl Service {
             let blamed = inner.is_blamed(index);
             metrics::blamed(&member.name, blamed);
             if blamed {
-                warn!(member = member.name, "is blamed from before, and asked last");
+                warn!(member = member.name, "a member is still blamed for earlier misbehaviour, and is asked last for \
+                    signature shares");
             }
         }
         Ok((Self(Arc::clone(&inner)), Handle(inner)))
@@ -253,7 +254,7 @@ impl Handle {
             records
         };
         let name = self.0.name(&member);
-        warn!(member = name, %by, records, "an operator has cleared a member: it is asked as all others are");
+        warn!(member = name, %by, records, "an operator cleared the blame against a member: it is treated normally again");
         metrics::blamed(&name, false);
         self.0.tell();
         self.flush().await?;
@@ -291,7 +292,7 @@ impl Handle {
         let member = self.0.name(&signer);
         throttled!(
             self.0.reported, (signer, Some(Kind::Opening)) => warn,
-            member, subject, "a leader ordered what none may order: it is blamed, and asked last"
+            member, subject, "a leader committed an invalid command: it is blamed, and asked last for signature shares"
         );
         let evidence = Writer::new().array(2).bytes(head.bytes()).bytes(&command.to_bytes()).finish();
         self.0.keep(signer, Kind::Opening, subject, evidence);
@@ -305,9 +306,9 @@ impl Handle {
             _ => metrics::invalid_vote(&member.name),
         }
         if blamed {
-            debug!(member = member.name, kind = kind.word(), subject, "sent more of what does not hold");
+            debug!(member = member.name, kind = kind.word(), subject, "a blamed member sent more invalid data");
         } else {
-            warn!(member = member.name, kind = kind.word(), subject, "is blamed, and asked last");
+            warn!(member = member.name, kind = kind.word(), subject, "a member sent invalid data: it is blamed, and asked last for signature shares");
         }
         self.0.keep(member.key_id(), kind, subject, bytes.to_vec());
     }
@@ -329,7 +330,7 @@ impl Handle {
         throttled!(
             self.0.reported, (signer, Some(Kind::Ballots)) => error,
             member, subject, first = %first.ballot, second = %second.ballot,
-            "a member signed two ballots for one entry"
+            "a member signed two conflicting votes for one entry"
         );
         metrics::equivocated(&member);
         let [one, other] = both.each_ref().map(Signed::bytes);
@@ -372,7 +373,7 @@ impl Handle {
             Err(problem) => {
                 throttled!(
                     self.0.reported, (signer, None) => info,
-                    kind = kind.word(), %signer, %problem, "what looked like misconduct convicts nobody"
+                    kind = kind.word(), %signer, %problem, "an apparent proof of misconduct failed verification"
                 );
                 return false;
             }
@@ -385,7 +386,7 @@ impl Handle {
         throttled!(
             self.0.reported, (signer, Some(kind)) => error,
             member = name, subject, first, second,
-            "a member is convicted by its own signatures; the proof is kept"
+            "a member's own signatures prove that it is Byzantine; the proof is stored"
         );
         metrics::equivocated(&name);
         self.0.keep(identity, kind, subject, proof);

@@ -71,13 +71,13 @@ const TRY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{found} valid shares, and it takes {needed}")]
+    #[error("{found} valid signature shares, but {needed} are required")]
     TooFew { needed: usize, found: usize },
     #[error(transparent)]
     Witness(#[from] WitnessError),
     #[error(transparent)]
     Store(#[from] store::Error),
-    #[error("the node stops")]
+    #[error("the server is shutting down")]
     Stopped,
 }
 
@@ -118,7 +118,7 @@ impl Asked {
 
 fn of_verdict(answer: Given, verdict: Verdict) -> Result<Gift, NoShare> {
     let (found, gift) = answer?;
-    let other = || NoShare::None(format!("it came for {found}, not for {verdict}"));
+    let other = || NoShare::None(format!("it is for the verdict {found}, not for {verdict}"));
     if found == verdict { Ok(gift) } else { Err(other()) }
 }
 

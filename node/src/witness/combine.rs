@@ -103,7 +103,7 @@ impl Service {
             let view = Arc::clone(&self.view);
             let done = tokio::task::spawn_blocking(move || finish(&view, work)).await;
             if done.is_err() {
-                tracing::error!("a batch of shares could not be combined: their requests fail");
+                tracing::error!("failed to combine a batch of signature shares: their requests fail");
             }
         }
     }

@@ -36,7 +36,7 @@ use crate::store::{IdPage, Ledger, VerifiedToken};
 pub enum NotOpened {
     #[error(transparent)]
     Share(#[from] keys::Error),
-    #[error("this node does not sign for another reason: {0}")]
+    #[error("this server cannot sign for another reason: {0}")]
     Closed(String),
 }
 
@@ -148,7 +148,7 @@ impl Handle {
             return Err(rules::Refusal::OtherEpoch.into());
         }
         let cluster = self.0.past.member.view.cluster();
-        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no share".into()))?;
+        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no key share".into()))?;
         if let Some(signed) = self.0.signed.lock().get(&(exchange, verdict)) {
             return Ok((verdict, *signed));
         }
@@ -160,7 +160,7 @@ impl Handle {
     /// This server's share of the token over the next view. Whoever asks sees to it that there is one.
     pub fn sign_view(&self, view: &View) -> Result<Share, Error> {
         self.0.engine(|engine| engine.check_open()).map_err(|closed| Error::Closed(closed.0))?;
-        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no share".into()))?;
+        let share = self.0.share.share().ok_or_else(|| Error::Closed("it has no key share".into()))?;
         Ok(share.sign(&view.message()))
     }
 
@@ -198,7 +198,7 @@ impl Handle {
         self.0.past.facts.consult(exchange).await;
         let (answer, stated) = oneshot::channel();
         let ask = Ask { exchange: *exchange, round, answer };
-        let busy = || Error::Closed("too many ask for statements, or the node stops".into());
+        let busy = || Error::Closed("too many requests for statements, or the server is shutting down".into());
         self.0.asked.try_send(ask).map_err(|_| busy())?;
         stated.await.unwrap_or_else(|_| Err(busy()))
     }
@@ -232,7 +232,7 @@ impl Handle {
             if !self.0.received.hand_in(from, vote) {
                 debug!(
                     from,
-                    "too many votes of this member wait to be counted: one is dropped, and will be asked for"
+                    "too many votes from this member are queued: dropping one, to be fetched later"
                 );
             }
         }
@@ -244,7 +244,7 @@ impl Handle {
             if !self.0.acknowledged.hand_in(from, acknowledgement) {
                 debug!(
                     from,
-                    "too many acknowledgements of this member wait to be counted: one is dropped, and will be asked for"
+                    "too many acknowledgements from this member are queued: dropping one, to be fetched later"
                 );
             }
         }
@@ -262,7 +262,7 @@ impl Handle {
             return Ok(());
         }
         let (kept, done) = oneshot::channel();
-        let stops = || Error::Closed("the node stops".into());
+        let stops = || Error::Closed("the server is shutting down".into());
         self.0.handed.send((bundle, kept)).await.map_err(|_| stops())?;
         done.await.map_err(|_| stops())
     }

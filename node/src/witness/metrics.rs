@@ -71,63 +71,66 @@ pub fn describe() {
     let _ = histogram!("fairpost_token_batch_size");
     describe_gauge!(
         "fairpost_share_state",
-        "1 for the state that this node's share is in: working, waiting (for members, after a start), closed, used_up."
+        "1 for the current state of this server's key share: working, waiting (for the rollback check after a start), \
+         closed (locked), used_up."
     );
     describe_gauge!(
         "fairpost_exchanges_undecided",
-        "Exchanges that were ordered and lack what this node's share for them takes, of those in memory."
+        "Committed exchanges in memory that still lack the votes that this server needs before it gives its signature \
+         share."
     );
     describe_gauge!(
         "fairpost_oldest_undecided_seconds",
         metrics::Unit::Seconds,
-        "For how long the oldest of those has been known here; 0 if there is none."
+        "Age of the oldest committed exchange that still lacks votes; 0 if there is none."
     );
     describe_gauge!(
         "fairpost_convicted",
         "1 if the member's own signatures prove misconduct, until an operator clears it."
     );
-    describe_counter!("fairpost_certificates_total", "Leaves whose quorum certificate this node has stored.");
+    describe_counter!("fairpost_certificates_total", "Verdicts whose quorum certificate this server has stored.");
     describe_counter!(
         "fairpost_refusals_total",
-        "Votes, statements, acknowledgements and shares that this node did not give, by the rule that forbids it."
+        "Votes, statements, acknowledgements and signature shares that this server refused to give, by safety rule."
     );
     describe_counter!(
         "fairpost_statements_total",
-        "Statements that this node has given, each a promise, for exchanges whose votes were split."
+        "Statements (like Paxos promises) that this server has given to open a new voting round after a split vote."
     );
     describe_counter!(
         "fairpost_acknowledgements_total",
-        "Certificates of later rounds that this node has acknowledged."
+        "Quorum certificates of later voting rounds that this server has acknowledged."
     );
     describe_counter!(
         "fairpost_rounds_opened_total",
-        "Later rounds that this node had opened, for exchanges whose votes were split."
+        "New voting rounds that this server has opened after a split vote."
     );
     describe_counter!(
         "fairpost_entries_unseen_total",
-        "Entries that this node has from a snapshot, and did not vote on because it never saw them."
+        "Entries that this server did not vote on because it received them in a snapshot."
     );
     describe_counter!(
         "fairpost_equivocations_total",
-        "Times that a member's signatures contradicted each other, by member; each once."
+        "Distinct equivocations (contradictory signatures), by member."
     );
-    describe_counter!("fairpost_forks_total", "Votes whose evidence log has another root than this node's.");
+    describe_counter!("fairpost_forks_total", "Votes whose evidence log has another root than this server's.");
     describe_counter!(
         "fairpost_invalid_shares_total",
-        "Shares that failed verification, by the member that sent them."
+        "Signature shares that failed verification, by the member that sent them."
     );
     describe_counter!(
         "fairpost_invalid_votes_total",
-        "Votes and acknowledgements whose signature does not hold, by the member that sent them."
+        "Votes and acknowledgements with an invalid signature, by the member that sent them."
     );
     describe_gauge!(
         "fairpost_blamed",
-        "1 if this node blames the member for a misdeed, until an operator clears it."
+        "1 if this server blames the member for Byzantine behaviour, until an operator clears it."
     );
-    describe_histogram!("fairpost_token_batch_size", "Tokens that were combined and verified together.");
+    describe_histogram!("fairpost_token_batch_size", "Tokens combined and verified in one batch.");
     describe_gauge!(
         "fairpost_share_usable",
-        "1 if this node's share matches the public commitment and may sign; 0 also while it waits for members after a start, and for good after a roll-back."
+        "1 if this server's key share matches the public commitment and may sign; 0 otherwise, including during the \
+         rollback check after a start, and permanently after a rollback."
     );
 }
 

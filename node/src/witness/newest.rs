@@ -39,7 +39,7 @@ pub enum Error {
     Malformed(#[from] cose::Error),
     #[error(transparent)]
     Signed(#[from] NotSigned),
-    #[error("it is by {found}, expected {expected}")]
+    #[error("it is signed by {found}, expected {expected}")]
     Signer { expected: KeyId, found: KeyId },
 }
 

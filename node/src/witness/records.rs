@@ -41,21 +41,23 @@ impl SigningState {
     pub fn problem(&self) -> Option<String> {
         match self {
             Self::Open => None,
-            Self::Locked => Some("its share is locked; `fairpostctl share open` opens it".into()),
+            Self::Locked => Some("its key share is locked; unlock it with `fairpostctl share open`".into()),
             Self::NoShare => {
-                Some("the key was made without this node; it needs a share from a resharing".into())
+                Some("the cluster key was generated without this server; it needs a key share from a resharing".into())
             }
-            Self::Damaged { problem } => Some(format!("its share is damaged: {problem}")),
+            Self::Damaged { problem } => Some(format!("its key share is damaged: {problem}")),
             Self::Lost { expected, found } => Some(format!(
-                "the share is bound to witness store {expected}, and here is {}; this node needs a new share",
+                "the key share is bound to witness database {expected}, but found {}; this server needs a new key \
+                 share",
                 found.as_deref().unwrap_or("none")
             )),
             Self::Waits { told, needed } => Some(format!(
-                "it waits for members to tell what they hold of it: {told} of {needed} have, itself included"
+                "it is waiting for members to confirm that it was not rolled back: {told} of {needed} have, itself \
+                 included"
             )),
             Self::RolledBack { own, found } => Some(format!(
-                "it was rolled back: its witness store ends with number {own}, and members hold what it signed under number \
-                 {found}; this node needs a new share"
+                "it was rolled back: its witness database ends at signature number {own}, but members have its \
+                 signature number {found}; this server needs a new key share"
             )),
         }
     }

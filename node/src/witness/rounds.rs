@@ -147,8 +147,8 @@ impl Service {
                             let tried = tokio::time::timeout(LIMIT, attempt(&options, exchange)).await;
                             match &tried {
                                 Ok(Ok(())) => {}
-                                Ok(Err(problem)) => debug!(%exchange, problem, "no round is opened"),
-                                Err(_) => debug!(%exchange, "no round is opened in time"),
+                                Ok(Err(problem)) => debug!(%exchange, problem, "failed to open a new voting round"),
+                                Err(_) => debug!(%exchange, "timed out opening a new voting round"),
                             }
                             (exchange, matches!(tried, Ok(Ok(()))))
                         });
@@ -198,7 +198,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     let (own_index, view) = (options.witness.member().index, &options.witness.member().view);
     let standing = options.witness.ledger().standing(&exchange).map_err(|error| fail(&error))?;
     let last = standing.ok_or("it is not in the ledger")?.round;
-    let next = last.next().ok_or("it has had all rounds")?;
+    let next = last.next().ok_or("it has reached the maximum number of voting rounds")?;
     let own = async {
         let statement = options.collector.statement(&exchange, next).await.map_err(|error| fail(&error))?;
         let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
@@ -224,7 +224,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
         let answer = match answer {
             Ok(answer) => answer,
             Err(problem) => {
-                debug!(%exchange, round = %next, problem, "no statement");
+                debug!(%exchange, round = %next, problem, "a member gave no statement for a new voting round");
                 continue;
             }
         };
@@ -240,7 +240,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
                     .map_err(|error| fail(&error))?;
             }
             Err(problem) => {
-                debug!(%exchange, round = %next, member, %problem, "a statement does not hold");
+                debug!(%exchange, round = %next, member, %problem, "a member's statement for a new voting round is invalid");
                 if problem.is_lie() && member != own_index {
                     options.witness.blame().statement(member, &exchange, &problem, &bytes);
                 }
@@ -253,12 +253,12 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
         if let Some((opening, leaf)) = assembled.map_err(|error| fail(&error))? {
             options.lead.order(Command::Round(opening)).await?;
             let (round, verdict) = (leaf.round, leaf.verdict);
-            info!(%exchange, %round, %verdict, "a later round was opened");
+            info!(%exchange, %round, %verdict, "opened a new voting round after a split vote");
             metrics::opened();
             return Ok(());
         }
     }
-    Err(format!("{} statements for round {next} make no leaf", collected.statements.len()))
+    Err(format!("the {} statements for voting round {next} do not determine a verdict", collected.statements.len()))
 }
 
 /// What came for one round.

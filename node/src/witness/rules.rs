@@ -13,47 +13,48 @@ use crate::ledger::Block;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("voted for leaf {held} in round {round}, asked to vote for {asked}")]
+    #[error("already voted for verdict record {held} in round {round}, so cannot vote for {asked}")]
     AlreadyVoted { round: Round, held: Digest, asked: Digest },
-    #[error("promised round {promised}, asked to sign in round {asked}")]
+    #[error("already promised round {promised}, so cannot sign in round {asked}")]
     Promised { promised: Round, asked: Round },
-    #[error("the entry is stamped {time} and was first seen {seen}: more than {skew} apart")]
+    #[error("the entry's timestamp is {time}, but it arrived at {seen}: more than {skew} apart")]
     NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
-    #[error("nothing tells when the entry of {time} was first seen here")]
+    #[error("the arrival time of the entry dated {time} is unknown")]
     NeverSeen { time: Timestamp },
-    #[error("a receipt was seen at {seen}, in time, and the leaf says Expired")]
+    #[error("a receipt arrived in time, at {seen}, but the proposed verdict is Expired")]
     ReceiptSeen { seen: Timestamp },
     #[error(
-        "signed the evidence log of size {held} with root {held_root}, asked for size {asked} with root {asked_root}"
+        "already signed the evidence log of size {held} with root {held_root}, so cannot sign size {asked} with root \
+         {asked_root}"
     )]
     NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
-    #[error("no certificate of a quorum is stored for this exchange")]
+    #[error("no quorum certificate is stored for this exchange")]
     NotCertified,
-    #[error("{found} members have acknowledged the certificate of round {round}, and it takes {needed}")]
+    #[error("{found} members have acknowledged the quorum certificate of round {round}, but {needed} are required")]
     NotAcknowledged { round: Round, needed: usize, found: usize },
-    #[error("acknowledged leaf {held} in round {round}, asked to acknowledge {asked}")]
+    #[error("already acknowledged verdict record {held} in round {round}, so cannot acknowledge {asked}")]
     AlreadyAcknowledged { round: Round, held: Digest, asked: Digest },
-    #[error("this is of later rounds only, asked for round {asked}")]
+    #[error("this applies only to voting rounds after the first, not to round {asked}")]
     FirstRound { asked: Round },
-    #[error("asked to state for round {asked}, and the last in the log is {last}")]
+    #[error("a statement for round {asked} was requested, but the last round in the log is {last}")]
     NotNext {
         /// The exchange's last round in the applied log; none if it has none.
         last: u32,
         asked: Round,
     },
-    #[error("the round is open since {waited} here, and gets {patience}")]
+    #[error("the current voting round has been open for {waited}, and times out only after {patience}")]
     TooSoon { waited: Span, patience: Span },
-    #[error("the exchange is decided: its token is here")]
+    #[error("the exchange is already decided: this server has its token")]
     Decided,
-    #[error("a certificate of round {round} is stored for a log that is not this ledger's")]
+    #[error("the stored quorum certificate of round {round} belongs to a different log than this ledger's")]
     Elsewhere { round: Round },
     #[error(
-        "nothing to decide yet: no certificate, no receipt in time, no withdrawal, no refusal, no expiry"
+        "nothing to decide yet: no quorum certificate, no receipt in time, no withdrawal, no refusal, no expiry"
     )]
     NothingYet,
     #[error("the exchange was created in another epoch, whose members decide it")]
     OtherEpoch,
-    #[error("an earlier epoch has voted on the exchange: it takes a later round")]
+    #[error("members of an earlier epoch have voted on this exchange: a new voting round is required")]
     Inherited,
 }
 

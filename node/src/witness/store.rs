@@ -105,9 +105,9 @@ const ROLLED_BACK: &[u8] = b"rolled back";
 /// Why the witness store can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("witness store: {0}")]
+    #[error("witness database: {0}")]
     Store(#[from] store::Error),
-    #[error("a witness record is damaged: {0}")]
+    #[error("a record in the witness database is damaged: {0}")]
     Damaged(String),
     #[error(transparent)]
     Share(#[from] keys::Error),
@@ -280,7 +280,7 @@ impl Store {
     pub(crate) fn rolled_back(&self) -> Result<Option<(u64, u64)>, Error> {
         let Some(bytes) = self.database.get(META, ROLLED_BACK)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        reader.array_of("a roll-back", 2, "2")?;
+        reader.array_of("a rollback marker", 2, "2")?;
         let numbers = (reader.uint()?, reader.uint()?);
         reader.finish()?;
         Ok(Some(numbers))
@@ -507,7 +507,7 @@ impl Store {
         let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
         let round = key.get(32..).and_then(parse_round).ok_or_else(|| damaged("a certificate's key"))?;
         let mut reader = Reader::new(&value);
-        reader.array_of("a certificate's place", 3, "3")?;
+        reader.array_of("a certificate's position", 3, "3")?;
         let sequence = reader.uint()?;
         let entry = Digest::new(reader.bytes32("the entry's name")?);
         let place = crate::ledger::read_place(&mut reader)?;

@@ -88,9 +88,9 @@ pub enum Problem {
     Signer(#[from] NotSigned),
     #[error("the vote is on entry {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
-    #[error("the vote's ballot has root {expected}, but the leaves named have {found}")]
+    #[error("the vote's ballot has root {expected}, but the listed leaves give {found}")]
     Ballot { expected: Digest, found: Digest },
-    #[error("the acknowledgement is of leaf {found} in round {round}, which the entry does not have")]
+    #[error("the acknowledgement is for leaf {found} in round {round}, which is not in the entry")]
     NoLeaf { round: Round, found: Digest },
     #[error("{}", contradiction(both))]
     Equivocation { both: Box<[Signed<Vote>; 2]> },
@@ -113,7 +113,7 @@ fn contradiction(both: &[Signed<Vote>; 2]) -> String {
     let [first, second] = both.each_ref().map(Signed::payload);
     let (one, other) = ((first.ballot, first.log_root), (second.ballot, second.log_root));
     format!(
-        "{} signed ballot {} of the log with root {}, and ballot {} of the log with root {}, for one entry",
+        "equivocation: {} signed ballot {} with log root {}, and ballot {} with log root {}, for the same entry",
         both[0].signer(),
         one.0,
         one.1,

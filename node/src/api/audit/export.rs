@@ -52,7 +52,7 @@ pub(super) fn span(
 ) -> Result<(u64, u64), Status> {
     let until = if asked.until_sequence == 0 { last } else { asked.until_sequence };
     let beyond = |what: &str, found: u64| {
-        let message = format!("{what} {found} is not there yet: this node's last entry is {last}");
+        let message = format!("{what} {found} does not exist yet: this server's last entry is {last}");
         Err(error::bad_field("sequence", "out_of_range", message))
     };
     if until > last {
@@ -183,5 +183,5 @@ pub(super) fn paced<T: Send + 'static>(pieces: BoxStream<'static, T>, pace: Pace
 }
 
 fn stops() -> Status {
-    error::unavailable("the node stops: go on when it is back, or ask another")
+    error::unavailable("the server is shutting down: resume when it is back, or use another server")
 }

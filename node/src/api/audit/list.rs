@@ -33,18 +33,18 @@ impl Asked {
         let from = match request.cursor.as_slice() {
             [] => None,
             cursor => Some(read_cursor(cursor).ok_or_else(|| {
-                bad_field("cursor", "malformed", "a cursor of an earlier answer expected".to_owned())
+                bad_field("cursor", "malformed", "invalid cursor: pass the one from the previous response".to_owned())
             })?),
         };
         if !(1..=MOST).contains(&request.limit) {
-            let message = format!("1 to {MOST} exchanges may be asked for, not {}", request.limit);
+            let message = format!("the page size must be 1 to {MOST} exchanges, not {}", request.limit);
             return Err(bad_field("limit", "out_of_range", message));
         }
         let verdict = match request.verdict {
             0 => None,
             number => {
                 let verdict = u8::try_from(number).ok().and_then(Verdict::from_code);
-                let message = || format!("a verdict is 1 to 4, or 0 for all, not {number}");
+                let message = || format!("the verdict filter must be 1 to 4, or 0 for all, not {number}");
                 Some(verdict.ok_or_else(|| bad_field("verdict", "out_of_range", message()))?)
             }
         };

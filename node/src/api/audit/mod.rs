@@ -85,7 +85,7 @@ impl AuditService {
         places: &Arc<Places<KeyId>>,
     ) -> Result<(KeyId, Place<KeyId>), Status> {
         let operator = self.gate.operator_alone(request)?;
-        let full = || error::overloaded("too many calls of auditors are under way", RETRY);
+        let full = || error::overloaded("too many concurrent audit requests", RETRY);
         Ok((operator, places.take(operator).ok_or_else(full)?))
     }
 }
@@ -97,7 +97,7 @@ impl Audit for AuditService {
         let GetExchangeRequest { exchange, addresses } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
         if addresses {
-            info!(%operator, %exchange, "an operator looks at the addresses of an exchange");
+            info!(%operator, %exchange, "an operator viewed the mail addresses of an exchange");
         }
         let (engines, history) = (self.engines.clone(), self.history.clone());
         let reading = off_thread(place, move || search(&engines, &history, &exchange, addresses));
@@ -120,7 +120,7 @@ impl Audit for AuditService {
     ) -> Answer<Self::ExportEvidenceStream> {
         let (operator, place) = self.enter(&request, &self.exports)?;
         let (epoch, asked) = (named_epoch(request.metadata().as_ref())?, *request.get_ref());
-        info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator exports the evidence log");
+        info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator is exporting the evidence log");
         let is_past = |epoch: &u32| {
             past::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
         };
@@ -137,7 +137,7 @@ impl Audit for AuditService {
         let (source, halted) = (engine.audit.clone(), engine.member.halted.clone());
         // Under load thousands of tokens wait, and a backup should have them. What can't be kept now is in the next one.
         if let Ok(Err(problem)) = timeout(CHECKING, source.copies.check_all()).await {
-            warn!(%problem, "tokens of other members are not kept before an export");
+            warn!(%problem, "failed to store the tokens received from other members before an export");
         }
         let begin = spawn_blocking(move || export::Export::begin(source, &asked));
         let export = begin.await.map_err(error::internal)??;
@@ -167,7 +167,7 @@ fn search(
 
 /// The ledger is not the one any more that an answer began with.
 fn replaced() -> Status {
-    error::unavailable("this node's ledger was replaced meanwhile: begin anew")
+    error::unavailable("a snapshot replaced this server's ledger during the request: start again")
 }
 
 const fn code(verdict: Verdict) -> u32 {

@@ -68,7 +68,7 @@ impl Forwarding {
                 held.filter(|it| !matches!(it.state(), HoldingState::Missing | HoldingState::Fetching));
             std::cmp::Reverse((peer.holdings.is_some(), held.count()))
         });
-        let otherwise = error::unavailable("the epoch that decides this exchange has not begun here yet");
+        let otherwise = error::unavailable("the epoch that decides this exchange has not begun on this server yet");
         Ok(Self { peers, from, otherwise })
     }
 
@@ -98,7 +98,7 @@ impl Forwarding {
             match call(client.max_decoding_message_size(limits::PARTY_REQUEST), forwarded).await {
                 Err(status) if status.code() == Code::ResourceExhausted => overloaded = Some(status),
                 Err(status) if lacks_it(&status) => {
-                    debug!(%status, "a member has no answer to a forwarded request")
+                    debug!(%status, "a member could not answer a forwarded request")
                 }
                 answer => return answer,
             }

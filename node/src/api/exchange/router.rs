@@ -99,7 +99,7 @@ impl ExchangeRouter {
                 }
                 Owner::Next => {
                     return Err(error::unavailable(
-                        "this exchange is being handed to the next epoch: ask again",
+                        "a reconfiguration is moving this exchange to the new members: retry",
                     ));
                 }
                 Owner::Before => {}
@@ -153,11 +153,11 @@ impl ExchangeRouter {
     fn not_here(&self, before: u32) -> Status {
         let missing: Vec<String> = self.history.missing_epochs(before).iter().map(u32::to_string).collect();
         error::unavailable(if missing.is_empty() {
-            "no member that answers can decide or prove this exchange yet: ask again".to_owned()
+            "no reachable member can decide or prove this exchange yet: retry".to_owned()
         } else {
             let missing = missing.join(", ");
             format!(
-                "this server lacks the history of epoch {missing}, and no member that answers has this exchange"
+                "this server lacks the history of epoch {missing}, and no reachable member has this exchange"
             )
         })
     }
@@ -225,7 +225,7 @@ impl Service for ExchangeRouter {
     async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
         let current = self.engines.get(self.history.trust().view().epoch());
         let current =
-            current.ok_or_else(|| error::unavailable("this server is no member of the newest epoch"))?;
+            current.ok_or_else(|| error::unavailable("this server is not a member of the newest epoch"))?;
         current.exchange.confirm_posting(request).await
     }
 
@@ -235,7 +235,7 @@ impl Service for ExchangeRouter {
         };
         let engine = self.engines.all().into_iter().find(owns);
         let engine =
-            engine.ok_or_else(|| error::unavailable("the epoch of this exchange does not run here"))?;
+            engine.ok_or_else(|| error::unavailable("the epoch of this exchange is not running on this server"))?;
         engine.exchange.get_share(request).await
     }
 }

@@ -442,7 +442,7 @@ async fn a_node_does_not_go_back_to_what_is_not_here() {
     let records = node.records();
     for to in 0..3 {
         let refused = node.go_back(to).await.unwrap_err();
-        assert!(refused.to_string().contains("is not here any more"), "{refused}");
+        assert!(refused.to_string().contains("is missing"), "{refused}");
     }
     assert_eq!(node.records(), records, "nothing was changed");
     assert!(node.witness.all_left().unwrap().is_empty());

@@ -95,7 +95,7 @@ async fn a_member_whose_clock_is_behind_names_itself() {
     // With nothing to say but heartbeats, and with an entry that the late one does not take.
     let names_itself = || {
         let said = servers[&4].handle.clock_problem();
-        said.is_some_and(|said| said.starts_with("this node's clock is wrong"))
+        said.is_some_and(|said| said.starts_with("this server's clock is wrong"))
     };
     until("that it names itself", names_itself).await;
     let place = LogId::new(CommittedLeaderId::new(before, leader), 0);

@@ -133,10 +133,10 @@ fn what_the_guard_lets_through() {
     let places = &[
         "entry",
         "the term",
-        "the message of node",
-        "sends as leader",
-        "asks for votes",
-        "the membership's",
+        "in the name of node",
+        "acts as leader",
+        "requests votes",
+        "the membership",
     ];
     let append = |bytes: &[u8]| -> Result<(), String> {
         let read: Append = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;

@@ -125,11 +125,11 @@ async fn a_damaged_or_missing_entry_is_an_error() {
 
     change(&|ops| _ = ops.delete(ENTRIES, 2_u64.to_be_bytes())).await;
     let error = log.try_get_log_entries(0..5).await.unwrap_err().to_string();
-    assert!(error.contains("the log has a hole: entry 2 expected, 3 found"), "{error}");
+    assert!(error.contains("the Raft log has a gap: entry 2 expected, 3 found"), "{error}");
 
     change(&|ops| _ = ops.put(ENTRIES, 9_u64.to_be_bytes(), whole.clone())).await;
     let error = log.get_log_state().await.unwrap_err().to_string();
-    assert!(error.contains("the log has entry 2 at the place of entry 9"), "{error}");
+    assert!(error.contains("the Raft log has entry 2 where entry 9 should be"), "{error}");
 }
 
 #[tokio::test]

@@ -151,7 +151,7 @@ impl Closer {
                         Some(Arc::new(Outside { edition, name: rand::random(), exchanges }));
                     while self.ledger.edition() == edition && changed.changed().await.is_ok() {}
                 }
-                Err(error) => warn!(%error, "the exchanges of this epoch can't be listed for the next one"),
+                Err(error) => warn!(%error, "failed to list this epoch's exchanges for the next epoch's members"),
             }
             pauses.pause().await;
         }
@@ -192,7 +192,7 @@ impl Closer {
             None => Some(self.ledger.tenure().claimed_before().since),
         };
         let (since, outside) = since.zip(self.outside.lock().clone()).ok_or_else(not_inherited)?;
-        let outdated = || error::bad_field("cursor", "malformed", "it is out of date: begin again".into());
+        let outdated = || error::bad_field("cursor", "malformed", "it is out of date: start again".into());
         let cursor = Cursor::parse(&request.cursor, outside.name).ok_or_else(outdated)?;
         let (ids, next) = self.page(request, cursor, &outside.exchanges).map_err(error::internal)?;
         if self.ledger.edition() != outside.edition {
@@ -270,7 +270,7 @@ fn unknown_until(inheritance: &Inheritance, has_given_up: bool) -> Option<Timest
 }
 
 fn not_inherited() -> Status {
-    Status::aborted("this server is still taking stock of its epoch: retry")
+    Status::aborted("this server is still indexing the exchanges of its epoch: retry")
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ impl Inheritance {
             if !self.history.is_catching_up(self.epoch())
                 && let Err(error) = Box::pin(self.try_to_complete()).await
             {
-                debug!(%error, "not everything is inherited from the epoch before yet");
+                debug!(%error, "the import of exchanges from the previous epoch is not complete yet");
             }
         }
     }
@@ -69,7 +69,7 @@ impl Inheritance {
         let completion = (combine::since(times, quorum.f()), verdicts);
         self.store.put_completion(completion).await?;
         let _ = self.completion.set(completion);
-        info!(epoch, "has inherited everything from that epoch, and needs its servers no longer");
+        info!(epoch, "imported all exchanges from the previous epoch: its servers are no longer needed");
         Ok(())
     }
 
@@ -110,7 +110,7 @@ impl Inheritance {
             match self.follow(place, &mut request).await {
                 Ok(since) => return since,
                 Err(Error::Call(status)) if status.code() == Code::InvalidArgument => request.cursor.clear(),
-                Err(error) => debug!(place, %error, "the list of a member of the epoch before is incomplete"),
+                Err(error) => debug!(place, %error, "a member of the previous epoch sent an incomplete list of exchanges"),
             }
             pauses.pause().await;
         }

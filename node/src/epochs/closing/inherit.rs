@@ -152,7 +152,7 @@ impl Inheritance {
             return Ok(());
         }
         let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
-        info!(%exchange, ?verdict, is_blocked, "inherits an undecided exchange from the epoch before");
+        info!(%exchange, ?verdict, is_blocked, "importing an undecided exchange from the previous epoch");
         Ok(self.store.inherit(&exchange, &inherited, &evidence, receipt).await?)
     }
 
@@ -178,7 +178,7 @@ impl Inheritance {
                 }
                 Err(status) if is_own && is_transient(&status) => return Err(status.into()),
                 Err(status) => {
-                    debug!(%exchange, place, %status, "a member of the epoch before gives no closing")
+                    debug!(%exchange, place, %status, "a member of the previous epoch did not report the state of an exchange")
                 }
             }
         }
@@ -317,7 +317,7 @@ impl Closings for Inheritance {
             // It goes on if the caller gives up, or a slow host would never learn anything.
             let inheriting = tokio::spawn(async move {
                 if let Err(error) = self.inherit(exchange).await {
-                    debug!(%exchange, %error, "the epoch before has not told of an exchange");
+                    debug!(%exchange, %error, "failed to get the state of an exchange from the previous epoch");
                 }
                 drop(place);
             });

@@ -36,7 +36,7 @@ use crate::{history, store, witness};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{found} members of the epoch before have answered, and it takes {needed}")]
+    #[error("{found} members of the previous epoch have answered, but {needed} are required")]
     TooFew { found: usize, needed: usize },
     #[error("{}", .0.message())]
     Call(#[from] Status),

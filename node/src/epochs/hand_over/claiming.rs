@@ -60,7 +60,7 @@ impl HandOver {
         tenure.taken_over().await;
         self.quorum_says(|| true, |status| status.has_taken_over).await;
         tenure.quorum_has_taken_over();
-        info!("this epoch decides the exchanges that the one before has left");
+        info!("this epoch has taken over the previous epoch's undecided exchanges");
     }
 
     pub(super) async fn close(&self) {
@@ -80,8 +80,9 @@ impl HandOver {
         let _voting = witness.pause_voting().await;
         ledger.tenure().reach(Stage::Closing);
         let own = self.clone();
-        let claims = persist("writing this server's claims", move || own.write_claims()).await;
-        info!(bytes = claims.size(), "has closed: the next epoch decides what this server does not claim");
+        let claims = persist("writing the list of exchanges that this server claims", move || own.write_claims()).await;
+        info!(bytes = claims.size(), "epoch closed: the next epoch's members take over the exchanges that this server \
+            has not claimed");
         ledger.tenure().reach(Stage::Closed(Arc::new(claims)));
     }
 

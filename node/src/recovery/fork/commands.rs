@@ -66,8 +66,8 @@ pub(super) async fn hand_in(
         }
         for (_, command) in &left {
             match orders.order(command.clone()).await {
-                Ok(()) => info!("what operators had ordered in a branch is ordered again, says the leader"),
-                Err(problem) => debug!(problem, "what operators had ordered in a branch is not ordered yet"),
+                Ok(()) => info!("the leader reports that an operator command from the truncated fork is committed again"),
+                Err(problem) => debug!(problem, "an operator command from the truncated fork is not committed again yet"),
             }
         }
         // No event tells when it would be ordered, or that a leader has lied.

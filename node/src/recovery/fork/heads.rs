@@ -93,13 +93,13 @@ impl Heads {
             let answer = loop {
                 match others.compare(member, heads.to_vec()).await {
                     Ok(answer) => break answer,
-                    Err(problem) => debug!(member, problem, "did not compare what was cut off here"),
+                    Err(problem) => debug!(member, problem, "failed to compare the truncated entries with a member's log"),
                 }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(LONGEST);
             };
             if let Err(error) = self.compare(&answer) {
-                warn!(%error, "a member's entries can't be compared with what was cut off here");
+                warn!(%error, "failed to compare a member's entries with those truncated here");
             }
         }
     }

@@ -103,8 +103,8 @@ pub(super) async fn start(
     raft.tell_of_two(Arc::new(move |both| blame.entries(both)));
     peers.answer_to(witness.clone());
     witness::actor::announce(&witness);
-    tasks.spawn_vital("the witness failed", witnessing.run(tasks.halted()));
-    tasks.spawn_vital("what is blamed can't be kept", blaming.run(tasks.halted()));
+    tasks.spawn_vital("the signing task (witness) failed", witnessing.run(tasks.halted()));
+    tasks.spawn_vital("failed to store the records of misbehaving members", blaming.run(tasks.halted()));
     tasks.spawn(watch_convicted(witness.blame().watch_convicted(), raft.clone()));
     let (contact, copies) = start_contact(setting, &view, (raft.clone(), peers, witness.clone()), tasks);
 
@@ -114,7 +114,7 @@ pub(super) async fn start(
         retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
     tasks.spawn(retaining.run(tasks.halted()));
     let handing_in = fork::hand_in(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
-    tasks.spawn_vital("what was left can't be handed in", handing_in);
+    tasks.spawn_vital("failed to resubmit the requests from a truncated fork", handing_in);
     let heads = Heads {
         view: Arc::clone(&view),
         ledger: ledger.clone(),
@@ -208,7 +208,7 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Sto
     let era = era::resume(&era::Parts { view, ledger, log: &log, witness: &witness, voters }).await?;
     if let Some(to) = fork::planned(ledger, &log, &witness).await? {
         let entries = fork::go_back(to, view, ledger, &log, &witness).await?;
-        warn!(to, entries, "has gone back: the others' entries take the place of those that were cut off");
+        warn!(to, entries, "truncated the forked log: the other members' entries will replace the removed ones");
     }
     Ok(Stores { log, witness, signing, era })
 }

@@ -62,16 +62,16 @@ pub fn ailment(node: &Node) -> Option<String> {
     match node.share {
         Some(Share::Bad) => {
             return Some(format!(
-                "{name}: its share does not match the cluster's key; restore its share file"
+                "{name}: its key share does not match the cluster's key; restore its share file"
             ));
         }
         Some(Share::Closed) => {
             let because = because.map(|because| format!(": {because}")).unwrap_or_default();
-            return Some(format!("{name}: its share is closed; it does not sign{because}"));
+            return Some(format!("{name}: its key share is unavailable, so it does not sign{because}"));
         }
         _ => {}
     }
-    let because = because.unwrap_or("it does not say why");
+    let because = because.unwrap_or("no reason given");
     (!node.ready).then(|| format!("{name} is not ready: {because}"))
 }
 
@@ -80,14 +80,16 @@ fn disk(node: &Node) -> Option<String> {
     match node.disk_full_in_seconds {
         Some(0) => {
             return Some(format!(
-                "the disk of {} is full: it takes no new exchanges, and gives proofs. Make room, and it goes on by itself",
+                "the disk of {} is full: it accepts no new exchanges, but still serves proofs. Free some space, and \
+                 it resumes automatically",
                 node.name
             ));
         }
         Some(seconds) if seconds < FULL_SOON => {
             let hours = seconds.div_ceil(3600);
             return Some(format!(
-                "the disk of {} will be full within {hours} h, as it has filled lately: then it takes no new exchanges",
+                "the disk of {} will be full within {hours} h at the current rate: it will then accept no new \
+                 exchanges",
                 node.name
             ));
         }
@@ -105,7 +107,7 @@ fn epochs<'a>(view: &View, answers: &[(&'a str, &Answer)]) -> impl Iterator<Item
     let other = answers.iter().filter(move |(_, answer)| answer.status.epoch != expected);
     other.map(move |(name, answer)| {
         let epoch = answer.status.epoch;
-        (*name, format!("{name} is in epoch {epoch}, and the trust file ends with {expected}"))
+        (*name, format!("{name} is in epoch {epoch}, but the trust file ends with epoch {expected}"))
     })
 }
 
@@ -115,7 +117,8 @@ fn half_ended<'a>(answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a s
         let next = answer.status.next_epoch.filter(|next| !next.is_agreed)?;
         let from = Timestamp::from_millis(next.from_millis)?;
         let text = format!(
-            "{name} has signed that its epoch ends at {from}, and too few others have: have all servers run, and apply the change again"
+            "{name} has signed a reconfiguration that ends its epoch at {from}, but too few others have: start all \
+             servers, and apply the change again"
         );
         Some((*name, text))
     })
@@ -131,7 +134,7 @@ fn unerased<'a>(answers: &[(&'a str, &Answer)], now: Timestamp) -> impl Iterator
         let before =
             status.epoch_from_millis.filter(|_| status.history.as_ref().is_some_and(has_engine_before));
         let from = Timestamp::from_millis(own.or(before)?)?;
-        let text = format!("{name} has not erased its share of the epoch that ended at {from}");
+        let text = format!("{name} has not erased its key share of the epoch that ended at {from}");
         (from.plus(ERASED_WITHIN) <= now).then_some((*name, text))
     })
 }
@@ -149,7 +152,7 @@ fn leaders(answers: &[(&str, &Answer)]) -> impl Iterator<Item = String> {
         terms.entry(answer.status.term).or_default().push(name);
     }
     let several = terms.into_iter().filter(|(_, names)| names.len() > 1);
-    several.map(|(term, names)| format!("{} all say that they lead in term {term}", names.join(" and ")))
+    several.map(|(term, names)| format!("{} all claim to be leader in term {term}", names.join(" and ")))
 }
 
 /// Two clocks that differ by more than the skew, however long the answers took. If enough others agree, the one that is wrong is named.
@@ -177,11 +180,12 @@ fn clocks(view: &View, answers: &[(&str, &Answer)]) -> Option<String> {
     if agree > view.quorum().f() + 1 && differ(answer, middle) {
         let seconds = apart(answer, middle) as f64 / 1000.0;
         return Some(format!(
-            "the clock of {wrong} is {seconds:.1} s {way} the others', and at most {skew} are allowed: set it right (NTP)"
+            "the clock of {wrong} is {seconds:.1} s {way} the others', and the allowed skew is {skew}: synchronize it \
+             (NTP)"
         ));
     }
     Some(format!(
-        "the clock of {ahead} is {:.1} s ahead of {behind}'s, and at most {skew} are allowed",
+        "the clock of {ahead} is {:.1} s ahead of {behind}'s, and the allowed skew is {skew}",
         apart(late, early) as f64 / 1000.0
     ))
 }
@@ -196,7 +200,7 @@ fn forks(answers: &[(&str, &Answer)]) -> Vec<String> {
         if expected != root {
             let (expected, root) = (hex::encode(expected), hex::encode(root));
             alarms.push(format!(
-                "the evidence logs fork: at size {size} {first} has root {expected}, and {name} has {root}"
+                "the evidence logs have forked: at size {size} {first} has root {expected}, and {name} has {root}"
             ));
         }
     }
@@ -213,7 +217,7 @@ fn blamed<'v>(view: &'v View, answers: &[(&str, &Answer)]) -> impl Iterator<Item
     let named = view.members().iter().map(move |member| (member.name.as_str(), by(&member.name)));
     named.filter(|(_, by)| !by.is_empty()).map(|(name, by)| {
         let verb = if by.len() == 1 { "blames" } else { "blame" };
-        (name, format!("{} {verb} {name} for a misdeed; see fairpostctl blame list", by.join(" and ")))
+        (name, format!("{} {verb} {name} for Byzantine behaviour; see fairpostctl blame list", by.join(" and ")))
     })
 }
 
@@ -246,7 +250,7 @@ fn authorities(view: &View, now: Timestamp) -> impl Iterator<Item = String> {
 
 /// That an authority which certifies people is believed no more, or soon will not be, as the alarm that says it.
 pub fn authority(anchor: &Anchor, now: Timestamp) -> Option<String> {
-    ends(&format!("the certificate of the authority {:?}", anchor.subject()), anchor.not_after(), now)
+    ends(&format!("the certificate of the CA {:?}", anchor.subject()), anchor.not_after(), now)
 }
 
 fn ends(what: &str, expires: Timestamp, now: Timestamp) -> Option<String> {

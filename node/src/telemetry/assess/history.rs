@@ -197,8 +197,8 @@ impl<'a> Answers<'a> {
         let text = if history.is_lost {
             let what = if self.is_any(epoch, HoldingState::Partial) { "the end of " } else { "" };
             let text = format!(
-                "no member holds {what}epoch {epoch}, so its mails can't be opened or proved: start a machine that has \
-                 it, or run `fairpostctl backup restore` on one member"
+                "no member has a copy of {what}epoch {epoch}, so its mails can't be opened or proved: start a machine \
+                 that has it, or run `fairpostctl backup restore` on one member"
             );
             return Some((Kind::HistoryLost, None, text));
         } else if !late.is_empty() {
@@ -208,7 +208,8 @@ impl<'a> Answers<'a> {
             )
         } else if held < needed {
             format!(
-                "{held} members hold epoch {epoch}, and {needed} have to: keep the machines of former members running"
+                "{held} members have a copy of epoch {epoch}, but {needed} are required: keep the machines of former \
+                 members running"
             )
         } else {
             return None;

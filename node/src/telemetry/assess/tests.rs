@@ -81,7 +81,7 @@ fn an_epoch_that_ends_by_halves_alarms() {
     };
     let half = once(|probes| status(probes, 0).next_epoch = next(false));
     assert_eq!((half.state, &half.next_epoch_from), (State::Degraded, &None));
-    assert!(half.alarms[0].contains("n1 has signed that its epoch ends at 2027-01-15T08:00:00Z"), "{half:?}");
+    assert!(half.alarms[0].contains("n1 has signed a reconfiguration that ends its epoch at 2027-01-15T08:00:00Z"), "{half:?}");
     let begun = once(|probes| (0..4).for_each(|place| status(probes, place).next_epoch = next(true)));
     assert_eq!((begun.state, begun.next_epoch_from), (State::Fine, Some("2027-01-15T08:00:00Z".into())));
     // One alone may say anything.
@@ -171,8 +171,8 @@ fn shares_that_do_not_work_eat_the_margin() {
         (status.ready, status.not_ready_because) = (false, "it was rolled back".into());
     });
     assert_eq!((report.state, report.quorum.running, report.quorum.usable), (State::NoQuorum, 4, 2));
-    assert!(report.alarms[0].starts_with("n1: its share does not match"), "{:?}", report.alarms);
-    assert_eq!(report.alarms[1], "n3: its share is closed; it does not sign: it was rolled back");
+    assert!(report.alarms[0].starts_with("n1: its key share does not match"), "{:?}", report.alarms);
+    assert_eq!(report.alarms[1], "n3: its key share is unavailable, so it does not sign: it was rolled back");
 }
 
 #[test]
@@ -208,14 +208,14 @@ fn what_is_wrong_with_a_node_is_said() {
             },
             &["n3 is not ready: the disk takes no writes"],
         ),
-        (|nodes| status(nodes, 3).role = "leader".into(), &["n2 and n4 all say that they lead in term 3"]),
-        (|nodes| status(nodes, 0).epoch = 1, &["n1 is in epoch 1, and the trust file ends with 0"]),
+        (|nodes| status(nodes, 3).role = "leader".into(), &["n2 and n4 all claim to be leader in term 3"]),
+        (|nodes| status(nodes, 0).epoch = 1, &["n1 is in epoch 1, but the trust file ends with epoch 0"]),
         (
             |nodes| {
                 status(nodes, 0).blamed = vec!["n3".into(), "nobody".into()];
                 status(nodes, 3).blamed = vec!["n3".into()];
             },
-            &["n1 and n4 blame n3 for a misdeed; see fairpostctl blame list"],
+            &["n1 and n4 blame n3 for Byzantine behaviour; see fairpostctl blame list"],
         ),
         // Clocks may differ by the skew.
         (
@@ -230,19 +230,19 @@ fn what_is_wrong_with_a_node_is_said() {
                 answer(nodes, 0).clock_offset_millis = -4_000;
                 answer(nodes, 3).clock_offset_millis = 6_003;
             },
-            &["the clock of n4 is 10.0 s ahead of n1's, and at most 10 s are allowed"],
+            &["the clock of n4 is 10.0 s ahead of n1's, and the allowed skew is 10 s"],
         ),
         // The one that is wrong is named.
         (
             |nodes| answer(nodes, 3).clock_offset_millis = -30_000,
             &[
-                "the clock of n4 is 30.0 s behind the others', and at most 10 s are allowed: set it right (NTP)",
+                "the clock of n4 is 30.0 s behind the others', and the allowed skew is 10 s: synchronize it (NTP)",
             ],
         ),
         (
             |nodes| answer(nodes, 3).clock_offset_millis = 30_000,
             &[
-                "the clock of n4 is 30.0 s ahead of the others', and at most 10 s are allowed: set it right (NTP)",
+                "the clock of n4 is 30.0 s ahead of the others', and the allowed skew is 10 s: synchronize it (NTP)",
             ],
         ),
         (
@@ -293,7 +293,7 @@ fn logs_of_one_size_with_two_roots_are_a_fork_and_of_two_sizes_are_not() {
     let mut probes = well();
     status(&mut probes, 3).evidence_log_root = vec![0xcd; 32];
     let alarms = report(&view(), &probes).alarms;
-    assert!(alarms[0].starts_with("the evidence logs fork: at size 9 n1 has root abab"), "{alarms:?}");
+    assert!(alarms[0].starts_with("the evidence logs have forked: at size 9 n1 has root abab"), "{alarms:?}");
     status(&mut probes, 3).evidence_log_size = 8;
     assert_eq!(report(&view(), &probes).state, State::Fine);
 }
@@ -343,7 +343,7 @@ fn an_authority_alarms_a_month_before_nobody_believes_it_and_after() {
     let alone = report(&[("Gone", in_days(-30))]);
     assert_eq!(
         alone.alarms,
-        ["the certificate of the authority \"CN=Gone\" expired at 2026-12-16T08:00:00Z"]
+        ["the certificate of the CA \"CN=Gone\" expired at 2026-12-16T08:00:00Z"]
     );
     let ends = [("Gone", -30), ("Old", -1), ("Aging", 29), ("Young", 30)];
     let several = report(&ends.map(|(name, days)| (name, in_days(days))));
@@ -351,8 +351,8 @@ fn an_authority_alarms_a_month_before_nobody_believes_it_and_after() {
     assert_eq!(
         several.alarms,
         [
-            "the certificate of the authority \"CN=Old\" expired at 2027-01-14T08:00:00Z",
-            "the certificate of the authority \"CN=Aging\" expires in 29 days, at 2027-02-13T08:00:00Z"
+            "the certificate of the CA \"CN=Old\" expired at 2027-01-14T08:00:00Z",
+            "the certificate of the CA \"CN=Aging\" expires in 29 days, at 2027-02-13T08:00:00Z"
         ]
     );
 }

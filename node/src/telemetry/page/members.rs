@@ -31,7 +31,7 @@ impl Display for Table<'_> {
         f.write_str(
             "<section aria-labelledby=\"members\"><h2 id=\"members\">Members</h2>\n\
              <div class=\"scroll\" role=\"region\" aria-labelledby=\"members\" tabindex=\"0\">\
-             <table role=\"table\"><caption>Each member in its own words; lag in entries, clocks as against this node&#39;s</caption>\n\
+             <table role=\"table\"><caption>As reported by each member; lag in entries, clock offset relative to this server&#39;s</caption>\n\
              <thead role=\"rowgroup\"><tr role=\"row\"><th scope=\"col\" role=\"columnheader\">Member</th>",
         )?;
         for (name, number) in HEAD {
@@ -56,7 +56,7 @@ impl Table<'_> {
             Text(&node.name)
         )?;
         if node.name == self.own {
-            f.write_str(" <span class=\"tag\">this node</span>")?;
+            f.write_str(" <span class=\"tag\">this server</span>")?;
         }
         if self.report.leader.as_ref() == Some(&node.name) {
             f.write_str(" <span class=\"tag\">leader</span>")?;
@@ -78,7 +78,7 @@ impl Table<'_> {
         let text = |value: &Option<String>| value.as_ref().map(|value| Text(value).to_string());
         let number = |value: Option<u64>| value.map(|value| Number(value).to_string());
         let clock = if node.name == self.own {
-            node.clock_offset_seconds.map(|_| "the measure".to_owned())
+            node.clock_offset_seconds.map(|_| "reference".to_owned())
         } else {
             node.clock_offset_seconds.map(|offset| format!("{offset:+.3} s"))
         };

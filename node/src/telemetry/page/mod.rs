@@ -154,7 +154,7 @@ impl Display for Document<'_> {
              color='{}'>{}</svg>\">\n\
              <noscript><meta http-equiv=\"refresh\" content=\"{RELOAD}\"></noscript>\n\
              <style>{STYLE}</style>\n</head>\n<body>\n\
-             <p id=\"stale\" role=\"alert\" hidden>This node does not answer. What stands below was so when it last did.</p>\n\
+             <p id=\"stale\" role=\"alert\" hidden>This server does not answer. This page shows its last known state.</p>\n\
              <div id=\"page\" class=\"{}\">",
             look.colour(),
             look.drawing().replace('#', "%23"),

@@ -44,18 +44,18 @@ impl Display for Summary<'_> {
         write!(f, "{}", Seats(report))?;
         let quorum = &report.quorum;
         f.write_str("<dl class=\"figures\">")?;
-        figure(f, "Quorum", &format!("{} of {}", quorum.quorum, quorum.members), "signatures for a verdict")?;
+        figure(f, "Quorum", &format!("{} of {}", quorum.quorum, quorum.members), "signatures needed for a verdict")?;
         figure(f, "Margin", &quorum.margin.max(0).to_string(), &quorum.margin_in_words())?;
-        figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders what is to be decided")?;
+        figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
         let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
-        figure(f, "Undecided", &Number(waiting).to_string(), "verdicts that wait for signatures")?;
+        figure(f, "Undecided", &Number(waiting).to_string(), "verdicts waiting for signatures")?;
         let oldest = report.oldest_uncertified_seconds.map(|seconds| {
             let seconds = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
             Lasting(seconds).to_string()
         });
         let (oldest, note) = match &oldest {
-            Some(oldest) => (oldest.as_str(), "waits the longest of them"),
-            None => ("none", "nothing waits"),
+            Some(oldest) => (oldest.as_str(), "longest wait for signatures"),
+            None => ("none", "nothing is waiting"),
         };
         figure(f, "Oldest open", oldest, note)?;
         f.write_str("</dl></section>\n")
@@ -70,23 +70,23 @@ fn figure(f: &mut Formatter<'_>, name: &str, value: &str, note: &str) -> fmt::Re
 /// The state in a sentence.
 fn reason(page: &Document<'_>) -> String {
     let Some(report) = page.report else {
-        let because = page.not_ready.unwrap_or("it is about to take part in its cluster");
-        return format!("This node is not ready: {because}.");
+        let because = page.not_ready.unwrap_or("it is about to join its cluster");
+        return format!("This server is not ready: {because}.");
     };
     match (report.state, report.leader.is_some(), report.alarms.len()) {
-        (State::Fine, ..) => "Every member is ready, and nothing alarms.".into(),
+        (State::Fine, ..) => "Every member is ready, and there are no alarms.".into(),
         (State::Degraded, ..) if report.is_acknowledged() => {
-            "Verdicts are reached, and all that is wrong is acknowledged.".into()
+            "The cluster is deciding verdicts, and all alarms are acknowledged.".into()
         }
-        (State::Degraded, _, 1) => "Verdicts are reached, and one thing needs a look.".into(),
-        (State::Degraded, _, alarms) => format!("Verdicts are reached, and {alarms} things need a look."),
+        (State::Degraded, _, 1) => "The cluster is deciding verdicts, but one alarm needs attention.".into(),
+        (State::Degraded, _, alarms) => format!("The cluster is deciding verdicts, but {alarms} alarms need attention."),
         (State::NoQuorum, ..) if report.quorum.margin < 0 => format!(
-            "No verdict can be reached now: {} of {} members can sign, and it takes {}.",
+            "No verdict can be reached now: {} of {} members can sign, but {} are required.",
             report.quorum.usable, report.quorum.members, report.quorum.quorum
         ),
         (State::NoQuorum, false, _) => "No verdict can be reached now: no leader is known.".into(),
         (State::NoQuorum, ..) => "No verdict can be reached now.".into(),
-        (State::Unreached, ..) => "No member answers this node.".into(),
+        (State::Unreached, ..) => "No member answers this server.".into(),
     }
 }
 
@@ -105,9 +105,9 @@ impl Display for Seats<'_> {
             write!(f, "<li class=\"{class}\">{}</li>", Text(&node.name))?;
         }
         let assess::Members { members, usable, quorum, .. } = self.0.quorum;
-        write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict takes {quorum}.</p>")?;
+        write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict requires {quorum}.</p>")?;
         if self.0.quorum.faults == 0 {
-            f.write_str("<p class=\"note\">Crash-tolerant only: no compromised node is tolerated.</p>")?;
+            f.write_str("<p class=\"note\">Crash-tolerant only: no compromised server is tolerated.</p>")?;
         }
         Ok(())
     }
@@ -147,8 +147,8 @@ impl Display for Verdicts<'_> {
         let (Some(recent), Some(size)) = (self.0.recent, self.0.log_size) else { return Ok(()) };
         f.write_str(
             "<section aria-labelledby=\"verdicts\"><h2 id=\"verdicts\">Verdicts</h2>\n<table class=\"small\">\
-             <caption>As they came into this node&#39;s evidence log</caption>\n<thead><tr><th scope=\"col\">Kind</th>\
-             <th scope=\"col\" class=\"number\">Last hour</th><th scope=\"col\" class=\"number\">Since its start</th></tr></thead>\n\
+             <caption>As recorded in this server&#39;s evidence log</caption>\n<thead><tr><th scope=\"col\">Kind</th>\
+             <th scope=\"col\" class=\"number\">Last hour</th><th scope=\"col\" class=\"number\">Since start</th></tr></thead>\n\
              <tbody>",
         )?;
         for (place, (_, name)) in KINDS.iter().enumerate() {
@@ -163,7 +163,7 @@ impl Display for Verdicts<'_> {
         }
         writeln!(
             f,
-            "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in all.</p></section>",
+            "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in total.</p></section>",
             Curve(recent),
             Number(size)
         )
@@ -205,7 +205,7 @@ impl Display for Node<'_> {
         let ready = if page.not_ready.is_none() { "ready" } else { "not ready" };
         write!(
             f,
-            "<section aria-labelledby=\"node\"><h2 id=\"node\">This node</h2>\n<p>{} is {ready}. It has been running for {}.</p>\n\
+            "<section aria-labelledby=\"node\"><h2 id=\"node\">This server</h2>\n<p>{} is {ready}. It has been running for {}.</p>\n\
              <ul class=\"checks\">",
             Text(page.node),
             Lasting(page.uptime)
@@ -231,8 +231,8 @@ impl Display for Foot<'_> {
         let shown = made.get(..19).unwrap_or(&made).replace('T', " ");
         writeln!(
             f,
-            "<footer><p>Made at <time id=\"made\" datetime=\"{made}\">{shown} UTC</time> by fairpostd {}. It changes nothing, and \
-             asks the members only while somebody looks.</p>\n<nav aria-label=\"For programs\"><a href=\"/v1/status\">JSON</a> \
+            "<footer><p>Generated at <time id=\"made\" datetime=\"{made}\">{shown} UTC</time> by fairpostd {}. This page is read-only, and \
+             polls the members only while it is open.</p>\n<nav aria-label=\"For programs\"><a href=\"/v1/status\">JSON</a> \
              <a href=\"/metrics\">metrics</a> <a href=\"/readyz?verbose\">readiness</a></nav></footer>",
             env!("CARGO_PKG_VERSION")
         )

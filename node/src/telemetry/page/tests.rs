@@ -89,17 +89,17 @@ fn a_cluster_that_is_fine_is_calm() {
     let text = text(&page);
     for words in [
         "post as n1 sees it, epoch 0",
-        "Fine Every member is ready, and nothing alarms.",
-        "4 of 4 can sign; a verdict takes 3.",
+        "Fine Every member is ready, and there are no alarms.",
+        "4 of 4 can sign; a verdict requires 3.",
         "Margin 1 1 more may fail",
         "n2 leader",
-        "n1 this node",
+        "n1 this server",
         "1\u{202f}234\u{202f}567",
-        "the measure",
+        "reference",
         "+0.004 s",
         "until 2036-11-25",
         "released 3 4",
-        "1\u{202f}234 in the evidence log in all.",
+        "1\u{202f}234 in the evidence log in total.",
         "2027-01-15 08:00:00 UTC",
     ] {
         assert!(text.contains(words), "{words:?} is not in {text}");
@@ -116,7 +116,7 @@ fn what_is_wrong_is_said_in_words() {
     degraded.nodes[0].blames = Some(vec!["n3".into()]);
     let shown = text(&page(Some(&degraded), "running", None));
     for words in [
-        "Degraded Verdicts are reached, and one thing needs a look.",
+        "Degraded The cluster is deciding verdicts, but one alarm needs attention.",
         "Alarms n4 does not answer: refused",
         "n4 no answer refused – unknown",
         "blamed by n1",
@@ -126,12 +126,12 @@ fn what_is_wrong_is_said_in_words() {
     }
     degraded.alarm_details[0].acknowledged_until = Some("2027-01-22T09:00:00Z".into());
     let shown = text(&page(Some(&degraded), "running", None));
-    for words in ["all that is wrong is acknowledged.", "refused acknowledged until 2027-01-22"] {
+    for words in ["all alarms are acknowledged.", "refused acknowledged until 2027-01-22"] {
         assert!(shown.contains(words), "{words:?} is not in {shown}");
     }
     let lost = report(State::NoQuorum, 2, vec![]);
     let shown = text(&page(Some(&lost), "running", Some("no leader is known")));
-    assert!(shown.contains("2 of 4 members can sign, and it takes 3."), "{shown}");
+    assert!(shown.contains("2 of 4 members can sign, but 3 are required."), "{shown}");
     assert!(shown.contains("Margin 0 1 missing"), "{shown}");
     assert!(
         shown.contains("n1 is not ready.") && shown.contains("leader not ok no leader is known"),
@@ -143,7 +143,7 @@ fn what_is_wrong_is_said_in_words() {
 fn a_node_without_a_cluster_says_what_it_waits_for() {
     let shown = text(&page(None, "ceremony", Some("it waits for the key ceremony")));
     assert!(
-        shown.contains("Waiting for its key This node is not ready: it waits for the key ceremony."),
+        shown.contains("Waiting for its key This server is not ready: it waits for the key ceremony."),
         "{shown}"
     );
     assert!(text(&page(None, "starting", Some("it opens its databases"))).contains("Starting"));

@@ -11,14 +11,15 @@ const COPIED: &str = "fairpost_tokens_copied_total";
 pub fn describe() {
     describe_gauge!(
         MISSING,
-        "Decided exchanges that this node can't prove alone yet, since their token or certificate is not here; it fetches them."
+        "Decided exchanges that this server cannot prove alone yet, because it is still fetching their token or \
+         quorum certificate."
     );
     describe_gauge!(
         OLDEST,
         Unit::Seconds,
-        "For how long that of them has been missed that was found first; 0 if there is none."
+        "How long the oldest missing token or quorum certificate has been missing; 0 if none is."
     );
-    describe_counter!(COPIED, "Tokens that this node has from others, verified.");
+    describe_counter!(COPIED, "Verified tokens that this server has received from other members.");
     missing(0, Duration::ZERO);
     counter!(COPIED).absolute(0);
 }

@@ -97,7 +97,7 @@ impl Handle {
     pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
         let copy = TokenCopy { exchange: *exchange, verdict, token: token.to_bytes() };
         if self.0.made.try_send(copy).is_err() {
-            debug!(%exchange, "too many tokens wait to be handed to the others: they will ask");
+            debug!(%exchange, "the token replication queue is full: the other members will fetch the dropped tokens later");
         }
     }
 
@@ -123,7 +123,7 @@ impl Handle {
             {
                 debug!(
                     from,
-                    "too many tokens of this member wait to be checked: one is dropped, and will be asked for"
+                    "too many tokens from this member are awaiting verification: dropping one, to be fetched later"
                 );
             }
         }

@@ -28,7 +28,7 @@ pub(super) async fn run(mut made: mpsc::Receiver<TokenCopy>, others: Vec<u16>, m
             // One that is slow or away delays nobody: the call ends in time, and it will ask.
             tokio::spawn(async move {
                 if let Err(problem) = handed.await {
-                    debug!(member, problem, "tokens were not handed to a member");
+                    debug!(member, problem, "failed to replicate tokens to a member");
                 }
             });
         }

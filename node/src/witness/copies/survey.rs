@@ -129,7 +129,7 @@ impl Survey {
                 if look % WRITTEN == 0 { self.write().await } else { Ok(()) }
             };
             if let Err(error) = looked.await {
-                warn!(%error, "it was not found out which proofs are missing here");
+                warn!(%error, "failed to scan the ledger for missing proofs");
             }
             let missing = || self.lacking.values().filter(|lacking| !lacking.comes);
             let oldest = missing().map(|lacking| lacking.since.elapsed()).max();
@@ -262,7 +262,7 @@ impl Survey {
         if first > self.written {
             self.inner.ledger.put_proved_from(self.database, first).await?;
             if self.written == 1 {
-                info!(entries = first - 1, "the verdicts of these entries can be proved from here alone");
+                info!(entries = first - 1, "this server has complete proofs for the verdicts of these entries");
             }
             self.written = first;
         }

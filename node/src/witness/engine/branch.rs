@@ -152,8 +152,8 @@ impl<F: Facts> Engine<F> {
                 sequence = last,
                 vouched,
                 members = ?differing,
-                "the evidence log has forked, and this node is alone with its branch: it goes back to the last entry that a \
-                 quorum has vouched for"
+                "the evidence log has forked, and other members have a different branch: truncating to the last \
+                 checkpoint signed by a quorum"
             );
             direction.back = Some(vouched);
         }

@@ -108,7 +108,7 @@ impl<F: Facts> Engine<F> {
             let signed = match self.past.facts.signed(&exchange, round) {
                 Ok(signed) => signed,
                 Err(problem) => {
-                    error!(?problem, "the witness store does not tell what was acknowledged");
+                    error!(?problem, "failed to read acknowledgements from the witness database");
                     continue;
                 }
             };
@@ -118,7 +118,7 @@ impl<F: Facts> Engine<F> {
                     fresh.extend(signed.acknowledged.is_none().then_some(leaf));
                 }
                 Err(refusal) => {
-                    info!(%exchange, %round, %refusal, "does not acknowledge");
+                    info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum certificate");
                     self.refuse(Asked::Acknowledgement, &exchange, round, &refusal);
                 }
             }
@@ -213,7 +213,7 @@ impl<F: Facts> Engine<F> {
         }
         // A certificate that was still to be written would be missing in the statement, and a share could be given on it before the promise is on disk.
         if self.has_writes() {
-            return Err(Closed("it writes what it has decided before".into()).into());
+            return Err(Closed("an earlier write is still in progress".into()).into());
         }
         let (contested, stated) = self.look_at(exchange)?;
         if contested.last.is_some() && !self.past.facts.is_of_this_epoch(exchange)? {
@@ -221,7 +221,7 @@ impl<F: Facts> Engine<F> {
         }
         let signed = self.past.facts.signed(exchange, round)?;
         rules::may_state(&signed, &contested, round, span(ROUND_TIME))?;
-        info!(%exchange, %round, "states what it knows, and promises the round");
+        info!(%exchange, %round, "giving a statement for a new voting round, and promising not to sign in earlier ones");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
         self.writes.push_back(Write::Statement { exchange: *exchange, round, stated, openings });

@@ -43,7 +43,7 @@ impl<F: Facts> Engine<F> {
             self.told.clear();
             self.state = begin(SigningState::Open, self.past.member.view.quorum());
             metrics::share_usable(self.may_sign());
-            info!("the share was opened: this node asks the others what they hold of it, and then signs");
+            info!("the key share was unlocked: checking with the other members for a rollback before signing");
         }
     }
 
@@ -54,7 +54,7 @@ impl<F: Facts> Engine<F> {
         }
         self.state = SigningState::Locked;
         metrics::share_usable(false);
-        warn!("the share was closed: this node serves and signs nothing until it is opened");
+        warn!("the key share was locked: this server still answers, but does not sign until it is unlocked");
         Ok(())
     }
 
@@ -75,7 +75,7 @@ impl<F: Facts> Engine<F> {
         self.state = state;
         if self.may_sign() {
             metrics::share_usable(true);
-            info!(own, "no member holds anything newer of this node: it votes and signs");
+            info!(own, "rollback check passed: this server votes and signs");
         }
         Ok(self.may_sign())
     }
@@ -87,7 +87,7 @@ impl<F: Facts> Engine<F> {
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {
-                warn!(member, %problem, "a member shows what this node never signed");
+                warn!(member, %problem, "rollback check: a member presented a signature that this server never made");
                 0
             }
         }
@@ -119,8 +119,8 @@ impl<F: Facts> Engine<F> {
         error!(
             own,
             found,
-            "this node was rolled back: a member holds what it signed under a number that it does not know of; it serves and \
-             signs nothing"
+            "this server's data was rolled back: a member has a newer signature from it than its own records; it \
+             still answers, but does not sign"
         );
     }
 }

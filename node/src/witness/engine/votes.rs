@@ -80,7 +80,7 @@ impl<F: Facts> Engine<F> {
             self.messages.push(Message::WakeAll);
             if self.may_sign() {
                 let to = from - 1;
-                info!(from = next, to, "entries came by snapshot and were never seen here: no votes on them");
+                info!(from = next, to, "not voting on entries that arrived in a snapshot");
                 metrics::skipped(from - next);
             }
         }

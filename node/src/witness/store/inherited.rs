@@ -110,7 +110,7 @@ impl Store {
     pub fn completion(&self) -> Result<Option<(Timestamp, u64)>, Error> {
         let Some(bytes) = self.database.get(META, COMPLETE)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        reader.array_of("the completion of the closings", 2, "2")?;
+        reader.array_of("the marker of a completed epoch handover", 2, "2")?;
         let completion = (read_time(&mut reader)?, reader.uint()?);
         reader.finish()?;
         Ok(Some(completion))

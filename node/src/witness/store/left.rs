@@ -19,7 +19,7 @@ use super::{
 use crate::ledger::{Block, Exchange};
 use crate::store::{Durability, Ops, Order};
 
-const OPENING: &str = "what opened a round in a branch that was left";
+const OPENING: &str = "a voting round from a truncated fork";
 
 /// The last entry of whose log a quorum has signed the root.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl Left {
 impl Store {
     pub(super) fn restore_vouched(&self) -> Result<(), Error> {
         if let Some(bytes) = self.database.get(META, VOUCHED)? {
-            let sequence = bytes.try_into().map_err(|_| damaged("the entry that is vouched for"))?;
+            let sequence = bytes.try_into().map_err(|_| damaged("the checkpoint"))?;
             self.vouched.seen.store(u64::from_be_bytes(sequence), Ordering::SeqCst);
             self.keeps_vouched(u64::from_be_bytes(sequence));
         }
@@ -157,7 +157,7 @@ impl Store {
     pub fn left_in_vain(&self) -> Result<u64, Error> {
         let Some(bytes) = self.database.get(META, VAIN)? else { return Ok(0) };
         let mut reader = Reader::new(&bytes);
-        reader.array_of("going back in vain", 2, "2")?;
+        reader.array_of("the count of unsuccessful truncations", 2, "2")?;
         let (times, vouched) = (reader.uint()?, reader.uint()?);
         reader.finish()?;
         Ok(if self.vouched() > vouched { 0 } else { times })
@@ -167,10 +167,10 @@ impl Store {
     pub fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
         let Some(bytes) = self.database.get(META, HEARD)? else { return Ok(BTreeMap::new()) };
         let mut reader = Reader::new(&bytes);
-        let count = reader.array("the numbers heard", 64)?;
+        let count = reader.array("the members' signature counters", 64)?;
         let mut heard = BTreeMap::new();
         for _ in 0..count {
-            reader.array_of("a number heard", 2, "2")?;
+            reader.array_of("a member's signature counter", 2, "2")?;
             let member = KeyId::from_slice(reader.bytes()?).ok_or_else(|| damaged("a member's key"))?;
             heard.insert(member, reader.uint()?);
         }
@@ -204,7 +204,7 @@ impl Store {
             let (key, _) = entry?;
             let exchange = key.get(..32).and_then(ExchangeId::from_slice);
             let place = exchange.zip(key.get(32..).and_then(parse_round));
-            all.push(place.ok_or_else(|| damaged("the key of what opened a round"))?);
+            all.push(place.ok_or_else(|| damaged("the key of a saved voting round"))?);
         }
         Ok(all)
     }
@@ -221,7 +221,7 @@ impl Store {
         for entry in self.database.range(LEFT, &[], None, Order::Ascending)? {
             let (key, _) = entry?;
             let id = key.get(..32).and_then(ExchangeId::from_slice);
-            let id = id.ok_or_else(|| damaged("the key of what was left"))?;
+            let id = id.ok_or_else(|| damaged("the key of a truncated entry"))?;
             if all.last() != Some(&id) {
                 all.push(id);
             }
@@ -264,7 +264,7 @@ pub(super) fn write_demand(verdict: Verdict, nro: &[u8], evidence: Option<&[u8]>
 
 pub(crate) fn read_demand(bytes: &[u8]) -> Result<Demand, Error> {
     let mut reader = Reader::new(bytes);
-    reader.array_of("evidence that was left", 3, "3")?;
+    reader.array_of("evidence from a truncated fork", 3, "3")?;
     let code = reader.uint()?;
     let verdict = u8::try_from(code).ok().and_then(Verdict::from_code).ok_or_else(|| damaged("a verdict"))?;
     let (nro, evidence) = (reader.bytes()?.to_vec(), reader.bytes_or_null()?.map(<[u8]>::to_vec));

@@ -205,7 +205,7 @@ async fn who_has_lost_what_it_signed_gives_no_vote_in_elections_either() {
     node.close().await;
     std::fs::remove_dir_all(folder.path().join("witness")).unwrap();
     let node = Node::start(folder.path(), &world).await;
-    assert!(node.says("here is none") && node.log_was_set_back(), "{:?}", node.witness.closed_because());
+    assert!(node.says("but found none") && node.log_was_set_back(), "{:?}", node.witness.closed_because());
     node.close().await;
 }
 

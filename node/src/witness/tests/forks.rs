@@ -147,7 +147,7 @@ async fn who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back(
     let state = [&[3][..], &State::empty().to_bytes()].concat();
     feed.try_send(Some(Bytes::from(state))).unwrap();
     let refused = machine.stage(Applied::default(), records).await.err().expect("a fork");
-    assert!(refused.to_string().contains("a fork"), "{refused}");
+    assert!(refused.to_string().contains("fork detected"), "{refused}");
     assert_eq!(cluster.goes_back(3).await, 1);
     assert!((0..3).all(|member| cluster.stays(member)));
 }

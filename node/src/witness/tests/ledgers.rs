@@ -200,7 +200,7 @@ async fn a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_th
         match ready.install().await {
             Ok(()) => assert!(fits && node.ledger.state().sequence == 3),
             Err(refused) => {
-                assert!(!fits && refused.to_string().contains("a fork"), "{refused}");
+                assert!(!fits && refused.to_string().contains("fork detected"), "{refused}");
                 assert_eq!((node.ledger.block(1).unwrap(), node.ledger.taken()), (Some(own), 0));
             }
         }
