@@ -19,7 +19,7 @@ use figment::providers::{Env, Format, Toml};
 use serde::de::{self, DeserializeOwned};
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::Keep;
+use crate::consensus::LogRetention;
 
 /// What the names of environment variables for a node's configuration begin with. The commands have prefixes of their
 /// own, so that a variable for one is never taken for the other's.
@@ -126,13 +126,13 @@ pub struct Config {
     pub telemetry: Telemetry,
     /// How it joins a cluster that has a key already; none: it is in the first epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub joins: Option<Joins>,
+    pub joins: Option<JoinFiles>,
 }
 
 /// The files by which a server joins in a change of the cluster ([`crate::epochs`]).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Joins {
+pub struct JoinFiles {
     /// The approved change.
     pub change: PathBuf,
     /// The cluster's trust file from before the change.
@@ -142,7 +142,7 @@ pub struct Joins {
     pub share: Option<PathBuf>,
 }
 
-/// Where spans of requests go: see [`crate::host::spans`].
+/// Where spans of requests go: see [`crate::host::trace_spans`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct Telemetry {
@@ -170,16 +170,16 @@ pub struct Log {
 
 impl Default for Log {
     fn default() -> Self {
-        let keep = Keep::default();
+        let keep = LogRetention::default();
         Self { keep_bytes: keep.bytes, keep_minutes: keep.time.as_secs() / 60 }
     }
 }
 
 impl Log {
     /// As the consensus layer has it.
-    pub fn keep(&self) -> Keep {
+    pub fn keep(&self) -> LogRetention {
         let time = Duration::from_secs(self.keep_minutes.saturating_mul(60));
-        Keep { bytes: self.keep_bytes, time }
+        LogRetention { bytes: self.keep_bytes, time }
     }
 }
 

@@ -18,16 +18,16 @@ use prost::Message;
 use crate::config::Config;
 use crate::keys::ShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{Block, Claims, Exchange, State};
-use crate::machine::{IntakeError, Reading};
+use crate::ledger::{Block, ClaimedExchanges, Exchange, State};
+use crate::machine::{IntakeError, SnapshotReader};
 use crate::store::{
-    self, Column, Database, Durability, Folder, Handle, Identity, Memory, Ops, Store, Writer,
+    self, Column, Database, Durability, DataDir, Handle, DataDirOwner, MemoryBudget, WriteOps, Store, Writer,
 };
 use crate::testing::{World, after};
 use crate::witness;
-use crate::witness::blame::{Cleared, Kind, Record};
-use crate::witness::store::{Error as StoreError, Receipt, Stated, Store as WitnessStore, stored_number};
-use crate::witness::tally::{Counted, Leaves, Tally};
+use crate::witness::blame::{ClearedBlame, Kind, Record};
+use crate::witness::store::{Error as StoreError, Receipt, StoredStatement, Store as WitnessStore, stored_number};
+use crate::witness::tally::{CountedVote, LeafSet, Tally};
 
 /// How errors of records name the place.
 const RECORDS: &[&str] =
@@ -89,7 +89,7 @@ fn records_of_a_snapshot() {
     });
     let read = move |bytes: &[u8]| -> Result<(), IntakeError> {
         let mut records = split(bytes);
-        let mut reading = Reading::begin(records.next(), retention, after(20))?;
+        let mut reading = SnapshotReader::begin(records.next(), retention, after(20))?;
         records.try_for_each(|record| reading.next(record).map(drop))?;
         reading.finish().map(drop)
     };
@@ -109,7 +109,7 @@ struct Disk {
 impl Disk {
     fn new(store: Store, columns: &[Column]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(&folder.path().join("db"), columns, &Memory::new(8 << 20)).unwrap();
+        let database = Database::open(&folder.path().join("db"), columns, &MemoryBudget::new(8 << 20)).unwrap();
         let (writer, _) = Writer::start(database.clone(), store, |_| {}).unwrap();
         Self::of(database, writer, folder)
     }
@@ -120,7 +120,7 @@ impl Disk {
     }
 
     fn put(&self, column: &'static str, key: &[u8], value: &[u8]) {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(Column::new(column), key, value.to_vec());
         self.runtime.block_on(self.writer.write(ops, Durability::Buffered)).unwrap();
     }
@@ -179,7 +179,7 @@ fn read_witness(store: &WitnessStore, block: &Block, leaf: &Leaf) -> Result<(), 
     store.receipt(&leaf.exchange)?;
     store.stated(&leaf.exchange, leaf.round)?;
     store.held(&leaf.exchange)?;
-    store.handed(&leaf.exchange)?;
+    store.received_bundle(&leaf.exchange)?;
     store.acknowledged(&leaf.exchange, leaf.round)?;
     store.acknowledgements(&leaf.exchange, leaf.round)?;
     store.chosen(block)?;
@@ -202,7 +202,7 @@ fn values_in_the_witnesss_database() {
 
     let certificate = world.certificate(block.leaves[0], &[0, 1, 2]);
     let leaf = Leaf { round: Round::new(2).unwrap(), ..block.leaves[0] };
-    let leaves = Leaves::of(block.leaves.len(), [0]);
+    let leaves = LeafSet::of(block.leaves.len(), [0]);
     let vote = world.ballot(0, &block, &leaves, 1).vote;
     let acknowledgement = world.acknowledgement(0, &leaf, |_| {});
     let statement = world.statement(0, (1, 2), after(4), |statement| {
@@ -213,10 +213,10 @@ fn values_in_the_witnesss_database() {
         store.put_receipt(&leaf.exchange, &receipt).await?;
         store.choose(&[(block.clone(), leaves.clone())], &[]).await?;
         let mut tally = Tally::new(block.clone());
-        tally.add(&world.view, Counted { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
+        tally.add(&world.view, CountedVote { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
         store.put_certificates(&[(tally, leaves)]).await?;
         let (certificate, clock) = (Some(certificate.clone()), after(4));
-        let stated = Stated { number: 0, certificate, receipt: None, clock };
+        let stated = StoredStatement { number: 0, certificate, receipt: None, clock };
         store.state(&leaf.exchange, leaf.round, stated, &[]).await?;
         store.acknowledge(&[leaf]).await?;
         store.put_acknowledgements(&[(leaf.exchange, leaf.round, vec![acknowledgement.clone()])]).await?;
@@ -267,7 +267,7 @@ fn values_in_the_witnesss_database() {
         subject: "exchange 07, Released".into(),
         evidence: b"share".to_vec(),
     };
-    let cleared = Cleared { time: after(5), by: KeyId::new([9; 32]), records: 2 };
+    let cleared = ClearedBlame { time: after(5), by: KeyId::new([9; 32]), records: 2 };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     targets.extend([
         Target::one_encoding("witness-db-blame", move |bytes| {
@@ -277,7 +277,7 @@ fn values_in_the_witnesss_database() {
         .seed(blame.to_bytes())
         .places(places),
         Target::one_encoding("witness-db-cleared", |bytes| {
-            Ok::<_, StoreError>(Cleared::parse(bytes).map_err(StoreError::from)?.to_bytes())
+            Ok::<_, StoreError>(ClearedBlame::parse(bytes).map_err(StoreError::from)?.to_bytes())
         })
         .seed(cleared.to_bytes())
         .places(places),
@@ -288,7 +288,7 @@ fn values_in_the_witnesss_database() {
             .places(places)
             .longest(300_000),
         stored("witness-db-counter", &disk, "meta", b"number", move || {
-            runtime.block_on(store.choose(&[(block.clone(), Leaves::none(3))], &[]))
+            runtime.block_on(store.choose(&[(block.clone(), LeafSet::none(3))], &[]))
         })
         .seed(7_u64.to_be_bytes())
         .places(places),
@@ -320,8 +320,8 @@ fn files_of_a_node() {
     let made = tempfile::tempdir().unwrap();
     let path = made.path().join("share.toml");
     ShareFile::create(&path, &view, &name, &world.shares[0]).unwrap();
-    let identity = Identity { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
-    drop(Folder::open(&made.path().join("data"), &identity).unwrap());
+    let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
+    drop(DataDir::open(&made.path().join("data"), &identity).unwrap());
     let config = "name = 'n1'\nlisten = '127.0.0.1:7401'\nmetrics_listen = '127.0.0.1:7402'\ndata = 'data'\n\
                   [raft]\nheartbeat_millis = 90\n[limits]\nbatch = 16\nrequest_millis = 1000\n";
     run(vec![
@@ -330,10 +330,10 @@ fn files_of_a_node() {
         file("share-file", "share.toml", move |path| ShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())
             .memory(160, 512 << 10),
-        file("claims", "claims", Claims::open)
-            .seed(Claims::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
+        file("claims", "claims", ClaimedExchanges::open)
+            .seed(ClaimedExchanges::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
             .places(&["claimed exchanges"]),
-        file("node-json", "node.json", move |path| Folder::open(path.parent().unwrap(), &identity).map(drop))
+        file("node-json", "node.json", move |path| DataDir::open(path.parent().unwrap(), &identity).map(drop))
             .seed(fs::read(made.path().join("data/node.json")).unwrap())
             // It names the folder, or the file in it.
             .places(&["node.json", "the data directory", "/"]),

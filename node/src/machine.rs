@@ -2,9 +2,9 @@
 //!
 //! It has no rules: [`crate::ledger`] decides, [`crate::store`] keeps.
 
-mod ends;
-mod intake;
-mod unfinished;
+mod snapshot_boundary;
+mod snapshot_import;
+mod partial_snapshot;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,18 +21,18 @@ use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use prost::Message as _;
 
-pub use self::ends::Ends;
+pub use self::snapshot_boundary::SnapshotBoundary;
 #[cfg(test)]
-pub(crate) use self::intake::Reading;
-use self::intake::{BLOCK, EXCHANGE, HELD, STATE};
-pub use self::intake::{Error as IntakeError, describe};
-use self::unfinished::Unfinished;
+pub(crate) use self::snapshot_import::SnapshotReader;
+use self::snapshot_import::{BLOCK, EXCHANGE, HELD, STATE};
+pub use self::snapshot_import::{Error as IntakeError, describe};
+use self::partial_snapshot::PartialSnapshot;
 use crate::consensus::machine::{
-    Applied, Committed, Error, Machine, Records, Sink, Snapshot, Snapshots, Source, Staged,
+    AppliedPosition, CommittedEntry, Error, Machine, Records, RecordSink, Snapshot, Snapshots, SnapshotSource, StagedSnapshot,
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, Claim, Held, Outcome, Void};
+use crate::ledger::{self, ClaimedPosition, LedgerPosition, Outcome, InvalidEntry};
 use crate::members::Members;
 use crate::store::{self, Ledger, Record};
 
@@ -44,16 +44,16 @@ pub struct LedgerMachine {
     vouchers: Arc<dyn Members>,
     strange: Arc<AtomicU64>,
     reported: Arc<LogThrottle<&'static str>>,
-    ends: Option<Ends>,
-    agreed: Option<Claim>,
-    unfinished: Unfinished,
+    ends: Option<SnapshotBoundary>,
+    agreed: Option<ClaimedPosition>,
+    unfinished: PartialSnapshot,
     clock: fn() -> Timestamp,
 }
 
 impl LedgerMachine {
     /// The machine over this ledger; snapshots that come are vouched for by these. Its own go as far as the ledger.
     pub fn new(view: Arc<View>, ledger: Ledger, vouchers: Arc<dyn Members>) -> Self {
-        let (strange, reported, unfinished) = (Arc::default(), Arc::default(), Unfinished::default());
+        let (strange, reported, unfinished) = (Arc::default(), Arc::default(), PartialSnapshot::default());
         Self {
             view,
             ledger,
@@ -74,24 +74,24 @@ impl LedgerMachine {
     }
 
     /// The same, whose own snapshots go up to where these tell.
-    pub fn ending(self, ends: Ends) -> Self {
+    pub fn ending(self, ends: SnapshotBoundary) -> Self {
         Self { ends: Some(ends), ..self }
     }
 
     /// The same, where a quorum has agreed that everybody's ledger stands there: a snapshot that ends so needs no other witnesses.
-    pub fn agreeing(self, agreed: Option<Claim>) -> Self {
+    pub fn agreeing(self, agreed: Option<ClaimedPosition>) -> Self {
         Self { agreed, ..self }
     }
 
     /// The highest sequence in whose place there is something that does not follow what is here: an entry was applied that names another
     /// history or comes too late in one, or a snapshot contradicts the ledger. 0 if there was none. Once the ledger has come as far, it says
     /// nothing any more.
-    pub fn strange(&self) -> Arc<AtomicU64> {
+    pub fn highest_conflict(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.strange)
     }
 
-    async fn apply_one(&self, entry: Committed) -> Result<Bytes, Error> {
-        let Committed { index, proposal, position, membership } = entry;
+    async fn apply_one(&self, entry: CommittedEntry) -> Result<Bytes, Error> {
+        let CommittedEntry { index, proposal, position, membership } = entry;
         let Some(proposal) = proposal else {
             self.commit(position, membership, None).await?;
             return Ok(Bytes::new());
@@ -117,7 +117,7 @@ impl LedgerMachine {
     }
 
     /// What the entry does; or, if it changes nothing, for how many commands.
-    fn decide(&self, proposal: &[u8], index: u64) -> Result<Result<ledger::Applied, usize>, Error> {
+    fn decide(&self, proposal: &[u8], index: u64) -> Result<Result<ledger::AppliedEntry, usize>, Error> {
         let entry = match Entry::parse(proposal) {
             Ok(entry) if self.ledger.level(&self.view) == Level::FIRST && revokes(&entry) => {
                 // For the servers that know the first level alone, it is none.
@@ -147,7 +147,7 @@ impl LedgerMachine {
             let (expected, found) =
                 (self.ledger.state().sequence.saturating_add(1), entry.head.payload().sequence);
             // One that comes too early is of a leader that did not know yet what another had ordered.
-            if matches!(void, Void::Previous { .. }) || found > expected {
+            if matches!(void, InvalidEntry::Previous { .. }) || found > expected {
                 // Not what it says of itself: that may be any number.
                 self.strange.fetch_max(expected, Ordering::SeqCst);
             }
@@ -159,7 +159,7 @@ impl LedgerMachine {
         &self,
         position: Bytes,
         membership: Option<Bytes>,
-        applied: Option<&ledger::Applied>,
+        applied: Option<&ledger::AppliedEntry>,
     ) -> Result<(), Error> {
         let written = self.ledger.commit(position, membership, applied).await;
         written.map_err(|error| Error::new("writing the ledger", error))
@@ -167,7 +167,7 @@ impl LedgerMachine {
 }
 
 impl Machine for LedgerMachine {
-    async fn apply(&self, entries: Vec<Committed>) -> Result<Vec<Bytes>, Error> {
+    async fn apply(&self, entries: Vec<CommittedEntry>) -> Result<Vec<Bytes>, Error> {
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
             outcomes.push(self.apply_one(entry).await?);
@@ -175,11 +175,11 @@ impl Machine for LedgerMachine {
         Ok(outcomes)
     }
 
-    fn applied(&self) -> Result<Applied, Error> {
+    fn applied(&self) -> Result<AppliedPosition, Error> {
         let read = |error| Error::new("reading the ledger's position", error);
         let position = self.ledger.position().map_err(read)?.map(Bytes::from);
         let membership = self.ledger.membership().map_err(read)?.map(Bytes::from);
-        Ok(Applied { position, membership })
+        Ok(AppliedPosition { position, membership })
     }
 
     fn snapshot(&self) -> Result<Snapshot, Error> {
@@ -189,7 +189,7 @@ impl Machine for LedgerMachine {
         }
         let (position, membership) = (records.position.clone(), records.membership.clone());
         let applied =
-            Applied { position: position.map(Bytes::from), membership: membership.map(Bytes::from) };
+            AppliedPosition { position: position.map(Bytes::from), membership: membership.map(Bytes::from) };
         Ok(Snapshot { applied, source: Arc::new(Kept(records)) })
     }
 
@@ -201,10 +201,10 @@ impl Machine for LedgerMachine {
 /// The ledger's records as a snapshot's: behind a byte that says what each is.
 struct Kept(store::Records);
 
-impl Source for Kept {
-    fn read(&self, held: &[u8], sink: &mut Sink<'_>) -> Result<(), Error> {
+impl SnapshotSource for Kept {
+    fn read(&self, held: &[u8], sink: &mut RecordSink<'_>) -> Result<(), Error> {
         // Who says nothing that can be read is sent all of it.
-        let read = self.0.read(Held::parse(held).ok(), &mut |record| {
+        let read = self.0.read(LedgerPosition::parse(held).ok(), &mut |record| {
             let (kind, bytes) = match record {
                 Record::State(bytes) => (STATE, bytes),
                 Record::Block(bytes) => (BLOCK, bytes),
@@ -224,9 +224,9 @@ impl Snapshots for LedgerMachine {
         held.map(|held| held.to_bytes().into()).unwrap_or_default()
     }
 
-    fn stage(&self, applied: Applied, records: Records) -> BoxFuture<'_, Result<Box<dyn Staged>, Error>> {
+    fn stage(&self, applied: AppliedPosition, records: Records) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, Error>> {
         Box::pin(async move {
-            let options = intake::Options {
+            let options = snapshot_import::Options {
                 view: &self.view,
                 ledger: &self.ledger,
                 vouchers: &*self.vouchers,
@@ -235,21 +235,21 @@ impl Snapshots for LedgerMachine {
                 agreed: self.agreed.as_ref(),
                 now: (self.clock)(),
             };
-            let ready = intake::take(&options, applied, records).await;
+            let ready = snapshot_import::take(&options, applied, records).await;
             if let Err(IntakeError::Fork { .. }) = &ready {
                 // The sender may lie, or this node be in a branch: the witness asks the others.
                 let next = self.ledger.state().sequence.saturating_add(1);
                 self.strange.fetch_max(next, Ordering::SeqCst);
             }
             let ready = ready.map_err(|error| Error::new("receiving a snapshot", error))?;
-            Ok(Box::new(Taken(ready)) as Box<dyn Staged>)
+            Ok(Box::new(Taken(ready)) as Box<dyn StagedSnapshot>)
         })
     }
 }
 
-struct Taken(store::Ready);
+struct Taken(store::ReadyGeneration);
 
-impl Staged for Taken {
+impl StagedSnapshot for Taken {
     fn check(&self) -> Result<(), Error> {
         self.0.check().map_err(|error| Error::new("installing a snapshot", error))
     }

@@ -10,9 +10,9 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, ValueEnum};
 use fairpost_node::config::{Config, Telemetry};
 use fairpost_node::consensus;
-use fairpost_node::host::log_output::{self, Logs};
-use fairpost_node::host::notify::Manager;
-use fairpost_node::host::spans::Exporter;
+use fairpost_node::host::log_output::{self, LogLayer};
+use fairpost_node::host::systemd_notify::SystemdNotifier;
+use fairpost_node::host::trace_spans::Exporter;
 use fairpost_node::server;
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -86,22 +86,22 @@ fn main() -> ExitCode {
 /// Runs a node until it is asked to stop.
 fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
     let form = match format {
-        LogFormat::Text => log_output::Form::Text,
-        LogFormat::Json => log_output::Form::Json,
+        LogFormat::Text => log_output::OutputFormat::Text,
+        LogFormat::Json => log_output::OutputFormat::Json,
     };
     let logs = log_output::to_stderr(log, form)?;
-    let manager = Manager::from_environment();
+    let manager = SystemdNotifier::from_environment();
     let error = match start(config, logs, &manager) {
-        Ok(server::Stopped::Asked) => return Ok(()),
-        Ok(server::Stopped::ToGoBack) => {
+        Ok(server::StopReason::Asked) => return Ok(()),
+        Ok(server::StopReason::TruncateFork) => {
             manager.status("restarting to truncate a forked log");
             start_again().into()
         }
-        Ok(server::Stopped::ToUseRoom) => {
+        Ok(server::StopReason::DiskWasFull) => {
             manager.status("restarting after the disk was full");
             start_again().into()
         }
-        Ok(server::Stopped::ToReplaceHistory) => {
+        Ok(server::StopReason::ReplaceHistory) => {
             manager.status("its history store is damaged: restarting with an empty one");
             start_again().into()
         }
@@ -119,7 +119,7 @@ fn start_again() -> std::io::Error {
     std::process::Command::new("/proc/self/exe").arg0(name).args(arguments).exec()
 }
 
-fn start(config: PathBuf, logs: Logs, manager: &Manager) -> anyhow::Result<server::Stopped> {
+fn start(config: PathBuf, logs: LogLayer, manager: &SystemdNotifier) -> anyhow::Result<server::StopReason> {
     let config = Config::load(&config)?;
     let runtime = runtime::Builder::new_multi_thread().enable_all().event_interval(TASKS).build()?;
     let (stopped, stop) = runtime.block_on(async {
@@ -156,9 +156,9 @@ fn start(config: PathBuf, logs: Logs, manager: &Manager) -> anyhow::Result<serve
 /// next runtime, and then `stop` is done.
 fn end(
     runtime: Runtime,
-    stopped: server::Stopped,
+    stopped: server::StopReason,
     stop: impl Future<Output = ()>,
-) -> std::io::Result<server::Stopped> {
+) -> std::io::Result<server::StopReason> {
     drop(runtime);
     let listening = runtime::Builder::new_current_thread().enable_all().build()?;
     Ok(listening.block_on(async {
@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn who_is_asked_to_stop_while_the_runtime_ends_does_not_start_again() {
-        let stopped = end(Runtime::new().unwrap(), server::Stopped::ToGoBack, pending()).unwrap();
-        assert_eq!(stopped, server::Stopped::ToGoBack);
+        let stopped = end(Runtime::new().unwrap(), server::StopReason::TruncateFork, pending()).unwrap();
+        assert_eq!(stopped, server::StopReason::TruncateFork);
 
         let runtime = Runtime::new().unwrap();
         let mut asked = runtime.block_on(async {
@@ -219,6 +219,6 @@ mod tests {
         let stop = async move {
             asked.recv().await;
         };
-        assert_eq!(end(runtime, server::Stopped::ToGoBack, stop).unwrap(), server::Stopped::Asked);
+        assert_eq!(end(runtime, server::StopReason::TruncateFork, stop).unwrap(), server::StopReason::Asked);
     }
 }

@@ -9,7 +9,7 @@
 //! | `retirement` | when an engine stops permanently, and what is deleted then |
 
 mod ceremony;
-mod disks;
+mod databases;
 mod engine;
 mod error;
 mod files;
@@ -17,7 +17,7 @@ mod host;
 mod listeners;
 mod options;
 mod retirement;
-mod seen;
+mod raft_log_access;
 mod supervisor;
 
 use std::future::Future;
@@ -29,10 +29,10 @@ use tokio::task::JoinSet;
 use crate::ceremony::Paths;
 use crate::ceremony::finish::complete;
 use crate::config::Config;
-use crate::host::notify::Manager;
-use crate::recovery::{fork, healing, retention};
-use crate::telemetry::{self, Life};
-use crate::witness::{self, copies};
+use crate::host::systemd_notify::SystemdNotifier;
+use crate::recovery::{fork, log_reset, retention};
+use crate::telemetry::{self, Lifecycle};
+use crate::witness::{self, token_replication};
 use crate::{consensus, history, machine, space, store};
 pub use error::Error;
 use host::Host;
@@ -45,17 +45,17 @@ const RAFT_STOPPED: &str = "consensus has stopped on this server, and the log sa
 
 /// Why a node has stopped, if nothing failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stopped {
+pub enum StopReason {
     Asked,
-    /// It must go back to an earlier entry, which it does when it starts again: at once, [unless](Stopped::unless) it was asked to stop.
-    ToGoBack,
+    /// It must go back to an earlier entry, which it does when it starts again: at once, [unless](StopReason::unless) it was asked to stop.
+    TruncateFork,
     /// Its disk was full. It starts again at once, in the room that it had in reserve, or that there is now.
-    ToUseRoom,
+    DiskWasFull,
     /// Its history store is damaged. It starts again at once with an empty one, and fetches the content.
-    ToReplaceHistory,
+    ReplaceHistory,
 }
 
-impl Stopped {
+impl StopReason {
     /// The same, or that it was asked to stop if `stop` is done by now: that may come to be while the node ends for another reason.
     pub async fn unless(self, stop: impl Future<Output = ()>) -> Self {
         tokio::select! {
@@ -71,13 +71,13 @@ impl Stopped {
 /// Boxed, so that all of it is compiled here, and not once more in each program that calls it.
 pub fn run(
     config: Config,
-    manager: Manager,
+    manager: SystemdNotifier,
     stop: BoxFuture<'static, ()>,
-) -> LocalBoxFuture<'static, Result<Stopped, Error>> {
+) -> LocalBoxFuture<'static, Result<StopReason, Error>> {
     Box::pin(serve(config, manager, stop))
 }
 
-async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()>) -> Result<Stopped, Error> {
+async fn serve(config: Config, manager: SystemdNotifier, mut stop: BoxFuture<'static, ()>) -> Result<StopReason, Error> {
     let started = Instant::now();
     // Ports before data: a second process fails before it touches anything.
     let (service, shown) = telemetry::Service::open(telemetry::Options {
@@ -92,13 +92,13 @@ async fn serve(config: Config, manager: Manager, mut stop: BoxFuture<'static, ()
     showing.spawn(service.run());
 
     let made = Paths::new(&config);
-    if made.is_due(&config) && !crate::epochs::known::Files::new(&config.data).is_retired() {
+    if made.is_due(&config) && !crate::epochs::epoch_files::Files::new(&config.data).is_retired() {
         let listener = listeners::bind(config.listen)?;
-        shown.is(Life::Ceremony);
+        shown.is(Lifecycle::Ceremony);
         if !Box::pin(ceremony::run(&config, &made, listener, &manager, stop.as_mut())).await? {
-            return Ok(Stopped::Asked);
+            return Ok(StopReason::Asked);
         }
-        shown.is(Life::Starting);
+        shown.is(Lifecycle::Starting);
     }
     complete(&config, &made)?;
     let host = Host::open(config, manager, shown, started).await?;
@@ -112,14 +112,14 @@ fn describe_metrics() {
     machine::describe();
     retention::describe();
     fork::describe();
-    healing::describe();
+    log_reset::describe();
     history::metrics::describe();
     crate::ledger::metrics::describe();
     witness::metrics::describe();
-    copies::metrics::describe();
+    token_replication::metrics::describe();
     crate::api::metrics::describe();
     telemetry::health::describe();
-    telemetry::vitals::describe();
+    telemetry::sampled_gauges::describe();
     space::metrics::describe();
 }
 
@@ -134,11 +134,11 @@ mod tests {
     async fn who_is_asked_to_stop_while_it_ends_to_go_back_does_not_start_again() {
         let (ask, asked) = oneshot::channel::<()>();
         let stop = asked.map(drop).shared();
-        let stopped = Stopped::ToGoBack.unless(stop.clone()).await;
-        assert_eq!(stopped, Stopped::ToGoBack);
+        let stopped = StopReason::TruncateFork.unless(stop.clone()).await;
+        assert_eq!(stopped, StopReason::TruncateFork);
         ask.send(()).unwrap();
-        assert_eq!(stopped.unless(stop.clone()).await, Stopped::Asked);
+        assert_eq!(stopped.unless(stop.clone()).await, StopReason::Asked);
         // So it is where the node has heard of it itself.
-        assert_eq!(stopped.unless(stop).await, Stopped::Asked);
+        assert_eq!(stopped.unless(stop).await, StopReason::Asked);
     }
 }

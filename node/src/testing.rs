@@ -29,9 +29,9 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use tonic::codegen::Bytes;
 
 use crate::ledger::{Block, State};
-use crate::messages::Received;
-use crate::store::{Folder, Home, Identity, Ledger, Memory};
-use crate::witness::tally::{self, Leaves};
+use crate::messages::ReceivedVote;
+use crate::store::{DataDir, LedgerLocation, DataDirOwner, Ledger, MemoryBudget};
+use crate::witness::tally::{self, LeafSet};
 
 /// How long a test waits for what must come.
 pub(crate) const WAIT: Duration = Duration::from_secs(120);
@@ -205,12 +205,12 @@ impl World {
         self.sign(member, vote)
     }
 
-    pub(crate) fn ballot(&self, member: usize, block: &Block, leaves: &Leaves, number: u64) -> Received {
+    pub(crate) fn ballot(&self, member: usize, block: &Block, leaves: &LeafSet, number: u64) -> ReceivedVote {
         let vote = self.vote(member, block.sequence, |vote| {
             (vote.log_size, vote.log_root) = (block.log_size, block.log_root);
             (vote.ballot, vote.number) = (tally::root(block, leaves), number);
         });
-        Received { vote, leaves: leaves.as_bytes().to_vec() }
+        ReceivedVote { vote, leaves: leaves.as_bytes().to_vec() }
     }
 
     pub(crate) fn acknowledgement(
@@ -235,9 +235,9 @@ impl World {
 
     /// The first member's ledger in this folder.
     pub(crate) fn ledger(&self, folder: &Path) -> Ledger {
-        let owner = Identity { node: "n1".into(), cluster: self.view.cluster() };
-        let folder = Arc::new(Folder::open(folder, &owner).unwrap());
-        Ledger::open(Home::new(folder, Memory::new(8 << 20), |error| panic!("{error}"))).unwrap()
+        let owner = DataDirOwner { node: "n1".into(), cluster: self.view.cluster() };
+        let folder = Arc::new(DataDir::open(folder, &owner).unwrap());
+        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))).unwrap()
     }
 
     pub(crate) fn nro(&self, number: u8) -> Signed<Nro> {

@@ -20,22 +20,22 @@ use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::admission::Admission;
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::Answer;
-use super::{alarms, blame, error, level, revocation};
-use crate::consensus::Declined;
+use super::{alarms, blame, error, feature_level, revocation};
+use crate::consensus::TransferDeclined;
 use crate::host::log_output;
-use crate::host::turns::off_thread;
+use crate::host::fair_semaphore::off_thread;
 use crate::keys::Passphrase;
-use crate::telemetry::Own;
+use crate::telemetry::LocalStatus;
 
 /// The longest for which a node leaves the lead to others when it is told to step down.
 const REST: Duration = Duration::from_secs(600);
 const LONGEST_FILTER: usize = 1024;
 
 pub struct AdminService {
-    pub gate: Gate,
-    pub own: Own,
+    pub gate: Authenticator,
+    pub own: LocalStatus,
     pub metrics: crate::telemetry::Exporter,
     pub index: u16,
     pub admission: Arc<Admission>,
@@ -107,7 +107,7 @@ impl Admin for AdminService {
         info!(%by, successor, ?rest, "transferring leadership at an operator's request");
         let handed = consensus.step_down(rest, Some(u64::from(to))).await;
         handed.map_err(|declined| match declined {
-            Declined::NotLeader => {
+            TransferDeclined::NotLeader => {
                 error::precondition("not_leader", format!("{} is not the leader", self.own.name), &[])
             }
             declined => error::precondition("not_taken", declined.to_string(), &[]),
@@ -125,7 +125,7 @@ impl Admin for AdminService {
         if drained {
             self.own.contact.consensus.rest(None);
         } else {
-            self.own.contact.consensus.rest_no_more();
+            self.own.contact.consensus.allow_leadership();
         }
         Ok(Response::new(Drained {
             under_way: self.admission.under_way() as u64,
@@ -194,7 +194,7 @@ impl Admin for AdminService {
 
     async fn raise_level(&self, request: Request<RaiseLevelRequest>) -> Answer<RaiseLevelResponse> {
         self.gate.operator(&request)?;
-        let level = level::raise(&self.own.contact, request.into_inner().upgrade).await?;
+        let level = feature_level::raise(&self.own.contact, request.into_inner().upgrade).await?;
         Ok(Response::new(RaiseLevelResponse { level: level.get().into() }))
     }
 

@@ -3,11 +3,11 @@
 use fairpost_api::v1::{AcknowledgeAlarmRequest, AcknowledgeAlarmResponse};
 use tonic::{Request, Response};
 
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::Answer;
 use super::{blame, error};
 use crate::host::clock;
-use crate::telemetry::Own;
+use crate::telemetry::LocalStatus;
 use crate::telemetry::acknowledgements::Acknowledgement;
 use crate::telemetry::assess::Kind;
 
@@ -16,8 +16,8 @@ const COMMENT: usize = 200;
 
 /// Keeps in mind that an operator knows of an alarm. No member may say so: it could make its own quiet.
 pub(super) async fn acknowledge(
-    gate: &Gate,
-    own: &Own,
+    gate: &Authenticator,
+    own: &LocalStatus,
     request: Request<AcknowledgeAlarmRequest>,
 ) -> Answer<AcknowledgeAlarmResponse> {
     let by = gate.operator_alone(&request)?;

@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::error;
 use crate::witness::blame::{Handle, Kind};
-use crate::witness::refusals::Refused;
+use crate::witness::refusals::RefusalRecord;
 
 pub(super) fn member(view: &View, name: &str) -> Result<KeyId, Status> {
     let known = view.member_by_name(name).map(|(_, member)| member.key_id());
@@ -59,7 +59,7 @@ const fn kind(kind: Kind) -> BlameKind {
     }
 }
 
-pub(super) fn refusal(refused: &Refused) -> Refusal {
+pub(super) fn refusal(refused: &RefusalRecord) -> Refusal {
     Refusal {
         asked: refused.asked.word().to_owned(),
         exchange: refused.exchange.as_bytes().to_vec(),

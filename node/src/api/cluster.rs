@@ -15,7 +15,7 @@ pub struct ClusterService {
     pub name: String,
     /// The newest that this node knows.
     pub trust: watch::Receiver<Arc<Trust>>,
-    pub engines: super::engines::Engines,
+    pub engines: super::epoch_engines::Engines,
 }
 
 #[tonic::async_trait]

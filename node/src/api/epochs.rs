@@ -19,16 +19,16 @@ use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
-use super::auth::Gate;
-use super::engines::{Engines, Pending, Serving};
+use super::auth::Authenticator;
+use super::epoch_engines::{Engines, PendingEpoch, ActiveEngine};
 use super::error::{self, Answer};
-use crate::epochs::ending::Caller;
-use crate::epochs::hand_over::HandOver;
-use crate::epochs::joining::{self, Joining};
-use crate::epochs::known::Begun;
-use crate::epochs::member::Member;
-use crate::epochs::successor::Succession;
-use crate::epochs::{ending, take_over};
+use crate::epochs::sign_next_view::Caller;
+use crate::epochs::handover::EpochHandover;
+use crate::epochs::joining::{self, JoiningServer};
+use crate::epochs::epoch_files::ConfirmedView;
+use crate::epochs::change_driver::ChangeDriver;
+use crate::epochs::next_epoch::SharedEpochState;
+use crate::epochs::{sign_next_view, fetch_claims};
 use crate::history;
 use crate::host::clock;
 use crate::keys::Passphrase;
@@ -37,35 +37,35 @@ const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun
 
 pub struct EpochService {
     /// Admits whom any engine here admits.
-    pub gate: Gate,
+    pub gate: Authenticator,
     pub engines: Engines,
-    pub succession: Arc<Succession>,
+    pub succession: Arc<SharedEpochState>,
     pub history: history::Handle,
 }
 
 impl EpochService {
     /// The engine of the epoch that ends, for an operator.
-    fn ending<T>(&self, request: &Request<T>) -> Result<Arc<Member>, Status> {
+    fn ending<T>(&self, request: &Request<T>) -> Result<Arc<ChangeDriver>, Status> {
         self.gate.operator_alone(request)?;
         Ok(Arc::clone(&self.engines.of(request).map_err(|_| not_now(&NOT_YET))?.member))
     }
 
     /// The engine of the epoch that this change ends.
-    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<Serving>> {
+    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<ActiveEngine>> {
         self.engines.get(change.change().epoch() - 1)
     }
 
     /// The hand-over of the epoch that has ended, for a member of the next one.
-    fn handing_over<T>(&self, epoch: u32, request: &Request<T>) -> Result<HandOver, Status> {
+    fn handing_over<T>(&self, epoch: u32, request: &Request<T>) -> Result<EpochHandover, Status> {
         let newest = self.history.trust();
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
-        Gate::new(next.unwrap_or(newest.view())).member(request)?;
+        Authenticator::new(next.unwrap_or(newest.view())).member(request)?;
         let engine = self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch is not running on this server"))?;
         Ok(engine.member.hand_over.clone())
     }
 
     /// The epoch that waits for its shares, for an operator or a member.
-    fn joining<T>(&self, request: &Request<T>) -> Result<Joining, Status> {
+    fn joining<T>(&self, request: &Request<T>) -> Result<JoiningServer, Status> {
         let pending = self.engines.pending();
         pending.as_ref().map_or(&self.gate, |pending| &pending.gate).operator(request)?;
         pending
@@ -74,7 +74,7 @@ impl EpochService {
     }
 
     /// Gives a change to a member that has no epoch yet. Returns whether it joins by that.
-    async fn prepare_newcomer(&self, pending: Pending, change: ApprovedChange) -> Result<bool, Status> {
+    async fn prepare_newcomer(&self, pending: PendingEpoch, change: ApprovedChange) -> Result<bool, Status> {
         let (trust, succession) = (self.history.trust(), Arc::clone(&self.succession));
         off(move || {
             let takes = match &pending.joining {
@@ -182,8 +182,8 @@ impl Epochs for EpochService {
         let ends = Arc::clone(member);
         let given = off(move || {
             ends.ending.end(&request, caller, clock::now()).map_err(|error| match error {
-                ending::Error::Malformed { field, problem } => malformed(field, &problem),
-                ending::Error::Witness(error) => error::unavailable(error.to_string()),
+                sign_next_view::Error::Malformed { field, problem } => malformed(field, &problem),
+                sign_next_view::Error::Witness(error) => error::unavailable(error.to_string()),
                 error => not_now(&error),
             })
         });
@@ -202,7 +202,7 @@ impl Epochs for EpochService {
         let BeginEpochRequest { trust, starts } = request.into_inner();
         let begun = off(move || {
             let trust = Trust::parse(&trust).map_err(|error| malformed("trust", &error))?;
-            Begun::new(trust, starts).map_err(|error| malformed("starts", &error))
+            ConfirmedView::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
         let begun = begun.await?;
         let epoch = begun.trust.view().epoch();
@@ -212,7 +212,7 @@ impl Epochs for EpochService {
         self.history.learn(&begun.trust);
         let has_begun = self.engines.newest().is_some_and(|newest| newest.epoch() >= epoch);
         match pending.filter(|_| !has_begun) {
-            Some(Pending { joining: Some(joining), done, .. }) => {
+            Some(PendingEpoch { joining: Some(joining), done, .. }) => {
                 off(move || joining.begin(&begun).map_err(|error| not_now(&error))).await?;
                 done.send_replace(true);
             }
@@ -227,11 +227,11 @@ impl Epochs for EpochService {
     async fn get_claims(&self, request: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
         let (GetClaimsRequest { epoch, offset }, newest) = (*request.get_ref(), self.history.trust());
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
-        Gate::new(next.unwrap_or(newest.view())).member(&request)?;
+        Authenticator::new(next.unwrap_or(newest.view())).member(&request)?;
         let claims = self.engines.all().iter().find_map(|engine| engine.member.claims(epoch));
         let claims = claims.ok_or_else(|| not_now(&"this server has no list of the exchanges that it claimed in that epoch"))?;
         let size = claims.size();
-        let piece = off(move || claims.piece(offset, take_over::PIECE).map_err(error::internal)).await?;
+        let piece = off(move || claims.piece(offset, fetch_claims::PIECE).map_err(error::internal)).await?;
         Ok(Response::new(GetClaimsResponse { size, piece }))
     }
 
@@ -253,7 +253,7 @@ impl Epochs for EpochService {
 }
 
 /// What a server of the next epoch signs if those before it are lost.
-async fn after_loss(joining: Joining, request: EndEpochRequest) -> Answer<EndEpochResponse> {
+async fn after_loss(joining: JoiningServer, request: EndEpochRequest) -> Answer<EndEpochResponse> {
     let signed = off(move || {
         let shares =
             NewShares::parse(&request.new_shares).map_err(|error| malformed("new_shares", &error))?;

@@ -27,15 +27,15 @@ use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use super::admission::layer::Arrival;
+use super::admission::layer::ArrivalPermit;
 use super::admission::window::Permit;
-use super::admission::{Admission, Client, Who, Working};
-use super::contact::{Admitted, Contact};
+use super::admission::{Admission, Client, ClientId, WorkPermit};
+use super::contact::{VerifiedRequest, RequestCoordinator};
 use super::error::{self, Answer};
 use super::watch::Watchers;
 use crate::host::clock;
-use crate::host::spans::{TARGET, step};
-use crate::ledger::{Exchange, Standing};
+use crate::host::trace_spans::{TARGET, step};
+use crate::ledger::{Exchange, ExchangeStatus};
 use crate::store::VerifiedToken;
 use crate::witness;
 
@@ -43,7 +43,7 @@ use crate::witness;
 const URGENT: ids::Span = ids::Span::from_seconds(60);
 
 pub struct ExchangeService {
-    contact: Contact,
+    contact: RequestCoordinator,
     admission: Arc<Admission>,
     watchers: Watchers,
     identity: Arc<SigningKey>,
@@ -52,17 +52,17 @@ pub struct ExchangeService {
 
 /// A request that holds, and its turn at work.
 struct Taken {
-    admitted: Admitted,
+    admitted: VerifiedRequest,
     /// What to have ordered, if anything was asked for and nothing stands yet.
     demand: Option<Demand>,
     source: Source,
-    _turn: Working,
+    _turn: WorkPermit,
 }
 
 impl ExchangeService {
     /// Requests whose callers set no deadline, or a later one, end after `limit`.
     pub fn new(
-        contact: Contact,
+        contact: RequestCoordinator,
         admission: Arc<Admission>,
         watchers: Watchers,
         identity: Arc<SigningKey>,
@@ -72,7 +72,7 @@ impl ExchangeService {
     }
 
     /// This node's word that it was shown the NRO now.
-    fn posting(&self, admitted: &Admitted) -> PostingParts {
+    fn posting(&self, admitted: &VerifiedRequest) -> PostingParts {
         let view = &self.contact.view;
         let (cluster, epoch, nro) = (view.cluster(), view.epoch(), admitted.nro.digest());
         let posting = Posting { cluster, epoch, nro, time: clock::now() };
@@ -107,7 +107,7 @@ impl ExchangeService {
             Ok((admitted, demand))
         });
         let (admitted, demand) = checked.await?;
-        let mut turn = pin!(self.admission.work(&client, Who::Party(admitted.party)));
+        let mut turn = pin!(self.admission.work(&client, ClientId::Party(admitted.party)));
         let turn = match futures::poll!(unconstrained(turn.as_mut())) {
             Poll::Ready(turn) => turn?,
             Poll::Pending => {
@@ -179,7 +179,7 @@ impl ExchangeService {
         verdict: Verdict,
         request: Request<PartyRequest>,
     ) -> Answer<Outcome> {
-        let limit = patience(&request, self.limit);
+        let limit = progress_timeout(&request, self.limit);
         let span = tracing::debug_span!(target: TARGET, "submit", %verdict, exchange = Empty);
         let work = async {
             let mut permit = self.enter_early(method, &request).await?;
@@ -187,7 +187,7 @@ impl ExchangeService {
                 self.admit(method, Some(verdict), request, &mut permit).instrument(step!("admit")).await?;
             let Taken { admitted, demand, source, .. } = &taken;
             Span::current().record("exchange", tracing::field::display(admitted.exchange));
-            if let Some((exchange, _, token)) = self.handed(&admitted.exchange).await? {
+            if let Some((exchange, _, token)) = self.received_bundle(&admitted.exchange).await? {
                 return Ok(Response::new(outcome(Some((exchange, token)))));
             }
             let decided = match (demand, permit) {
@@ -209,7 +209,7 @@ impl ExchangeService {
 
     async fn decide(
         &self,
-        admitted: &Admitted,
+        admitted: &VerifiedRequest,
         demand: &Demand,
         permit: Permit,
     ) -> Result<(Exchange, VerifiedToken), Status> {
@@ -217,11 +217,11 @@ impl ExchangeService {
     }
 
     /// What proves the verdict where this node's log has none that is proved.
-    async fn handed(
+    async fn received_bundle(
         &self,
         exchange: &ExchangeId,
     ) -> Result<Option<(Exchange, Certificate, VerifiedToken)>, Status> {
-        self.contact.collector.handed(exchange).await.map_err(error::internal)
+        self.contact.collector.received_bundle(exchange).await.map_err(error::internal)
     }
 
     /// The verdict that stands, or that comes about because deadline and grace have passed.
@@ -231,7 +231,7 @@ impl ExchangeService {
         method: Method,
     ) -> Result<Option<(Exchange, VerifiedToken)>, Status> {
         let admitted = &taken.admitted;
-        if let Some((exchange, _, token)) = self.handed(&admitted.exchange).await? {
+        if let Some((exchange, _, token)) = self.received_bundle(&admitted.exchange).await? {
             return Ok(Some((exchange, token)));
         }
         if self.contact.stands(&admitted.exchange)? {
@@ -252,12 +252,12 @@ impl ExchangeService {
         }
     }
 
-    fn with_evidence(&self, stands: &Standing) -> Result<Exchange, Status> {
+    fn with_evidence(&self, stands: &ExchangeStatus) -> Result<Exchange, Status> {
         self.contact.ledger.with_evidence(stands).map_err(error::internal)
     }
 
     /// This node's share, once it may be given, and what it rests on.
-    async fn share(&self, admitted: &Admitted, limit: Duration) -> Result<ShareParts, Status> {
+    async fn share(&self, admitted: &VerifiedRequest, limit: Duration) -> Result<ShareParts, Status> {
         if !self.contact.stands(&admitted.exchange)? {
             self.contact.may_deny()?;
             return Err(undecided());
@@ -311,7 +311,7 @@ impl Service for ExchangeService {
     }
 
     async fn get_status(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
-        let limit = patience(&request, self.limit);
+        let limit = progress_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Status, request).await?;
             Ok(Response::new(outcome(self.standing(&taken, Method::Status).await?)))
@@ -322,9 +322,9 @@ impl Service for ExchangeService {
     type WatchStream = BoxStream<'static, Result<Outcome, Status>>;
 
     async fn watch(&self, request: Request<PartyRequest>) -> Answer<Self::WatchStream> {
-        let limit = patience(&request, self.limit);
+        let limit = progress_timeout(&request, self.limit);
         within(limit, async {
-            let arrival = request.extensions().get::<Arrival>().cloned();
+            let arrival = request.extensions().get::<ArrivalPermit>().cloned();
             // Who waits does no work: its turn is free.
             let Taken { admitted, source, .. } = self.admit_query(Method::Status, request).await?;
             Ok(Response::new(self.watchers.watch(admitted, source, arrival.as_ref())?))
@@ -333,10 +333,10 @@ impl Service for ExchangeService {
     }
 
     async fn get_proof(&self, request: Request<PartyRequest>) -> Answer<ProofParts> {
-        let limit = patience(&request, self.limit);
+        let limit = progress_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Proof, request).await?;
-            if let Some((exchange, certificate, token)) = self.handed(&taken.admitted.exchange).await? {
+            if let Some((exchange, certificate, token)) = self.received_bundle(&taken.admitted.exchange).await? {
                 return Ok(Response::new(proof(exchange, &certificate, token)));
             }
             let Some((exchange, token)) = self.standing(&taken, Method::Proof).await? else {
@@ -363,7 +363,7 @@ impl Service for ExchangeService {
     }
 
     async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
-        let limit = patience(&request, self.limit);
+        let limit = progress_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Status, request).await?;
             Ok(Response::new(self.posting(&taken.admitted)))
@@ -379,7 +379,7 @@ impl Service for ExchangeService {
         {
             return Err(self.admission.window.shed());
         }
-        let limit = patience(&request, self.limit);
+        let limit = progress_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Proof, request).await?;
             self.share(&taken.admitted, limit).await.map(Response::new)
@@ -490,10 +490,10 @@ mod tests {
         assert_eq!(limit(&request, Duration::from_secs(10)), Duration::from_millis(1500));
         request.metadata_mut().insert("grpc-timeout", "99999999H".parse().unwrap());
         assert_eq!(limit(&request, Duration::from_secs(10)), Duration::from_secs(10));
-        assert_eq!(patience(&request, Duration::from_secs(10)), Duration::from_secs(10));
+        assert_eq!(progress_timeout(&request, Duration::from_secs(10)), Duration::from_secs(10));
         request.metadata_mut().insert("grpc-timeout", "1S".parse().unwrap());
         assert_eq!(
-            patience(&request, Duration::from_secs(10)),
+            progress_timeout(&request, Duration::from_secs(10)),
             Duration::from_millis(900),
             "before the caller gives up"
         );

@@ -17,11 +17,11 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::audit::export::{self, PIECE};
-use super::audit::past::PastExport;
-use super::auth::Gate;
+use super::audit::past_epochs::PastExport;
+use super::auth::Authenticator;
 use super::error::{self, Answer};
 use crate::history;
-use crate::host::turns::off_thread;
+use crate::host::fair_semaphore::off_thread;
 
 /// How many exports and pages may be under way for one caller, and for all together.
 const EXPORTS: (usize, usize) = (2, 16);
@@ -29,20 +29,20 @@ const RETRY: Duration = Duration::from_secs(1);
 
 pub struct HistoryService {
     /// Admits former members too: they learn here that they may erase their shares.
-    gate: Gate,
+    gate: Authenticator,
     history: history::Handle,
     exports: Arc<Places<KeyId>>,
     halted: watch::Receiver<bool>,
 }
 
 impl HistoryService {
-    pub fn new(gate: Gate, history: history::Handle, halted: watch::Receiver<bool>) -> Self {
+    pub fn new(gate: Authenticator, history: history::Handle, halted: watch::Receiver<bool>) -> Self {
         Self { gate, history, exports: Places::new(EXPORTS.0, EXPORTS.1), halted }
     }
 
     /// Personal data goes to the newest view's members and operators only.
     fn enter<T>(&self, request: &Request<T>) -> Result<(KeyId, fairpost_api::tls::Place<KeyId>), Status> {
-        let caller = Gate::new(self.history.trust().view()).caller(request)?;
+        let caller = Authenticator::new(self.history.trust().view()).caller(request)?;
         let place = self.exports.take(caller);
         Ok((caller, place.ok_or_else(|| error::overloaded("too many concurrent exports", RETRY))?))
     }

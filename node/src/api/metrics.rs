@@ -7,8 +7,8 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::time::sleep_until;
 
 use super::admission::Admission;
-use super::admission::layer::Arrivals;
-use crate::host::beat;
+use super::admission::layer::ArrivalLimiter;
+use crate::host::ticker;
 
 /// How often gauges of queues are brought up to date.
 const SAMPLE: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ const REASONS: [&str; 32] = [
 
 /// Describes them to the exporter, and has those begin whose labels are known.
 pub fn describe() {
-    super::calls::describe();
+    super::call_metrics::describe();
     super::admission::window::describe();
     crate::contact::metrics::describe();
     for reason in REASONS {
@@ -67,7 +67,7 @@ pub fn describe() {
 }
 
 /// Tells, for ever, how full this node is.
-pub async fn sample(connections: Connections, arrivals: Arrivals, admission: std::sync::Arc<Admission>) {
+pub async fn sample(connections: Connections, arrivals: ArrivalLimiter, admission: std::sync::Arc<Admission>) {
     loop {
         let of = |kind: &'static str, count: usize| {
             gauge!("fairpost_connections", "kind" => kind).set(count as f64)
@@ -83,6 +83,6 @@ pub async fn sample(connections: Connections, arrivals: Arrivals, admission: std
             gauge!("fairpost_queue_working", "queue" => queue).set(working as f64);
         }
         admission.window.sample();
-        sleep_until(beat::next(SAMPLE)).await;
+        sleep_until(ticker::next(SAMPLE)).await;
     }
 }

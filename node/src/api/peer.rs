@@ -24,20 +24,20 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::{Instrument as _, Span, debug_span};
 
 use super::admission::Admission;
-use super::auth::Gate;
-use super::contact::Contact;
+use super::auth::Authenticator;
+use super::contact::RequestCoordinator;
 use super::error::{self, Answer};
 use super::exchange::limit;
-use crate::consensus::{Compared, MAX_SUSPICIONS, Position, sequencer};
-use crate::host::halt::halted;
-use crate::host::spans::{self, TARGET, step};
-use crate::ledger::{Owner, Standing, round};
-use crate::members::wire::{self, HEADS, OLD, acknowledgement, ballot_vote, bounded, handed, received};
-use crate::members::{EraNews, Hears};
-use crate::messages::Received;
+use crate::consensus::{LogComparison, MAX_SUSPICIONS, Position, sequencer};
+use crate::host::shutdown::halted;
+use crate::host::trace_spans::{self, TARGET, step};
+use crate::ledger::{Owner, ExchangeStatus, round};
+use crate::members::wire::{self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received_bundle, received};
+use crate::members::{LogResetStatus, VoteReceiver};
+use crate::messages::ReceivedVote;
 use crate::messages::bundle::OWN;
-use crate::recovery::fork::heads::Heads;
-use crate::recovery::healing;
+use crate::recovery::fork::equivocation::EntryHeaders;
+use crate::recovery::log_reset;
 use crate::store::{self, VerifiedToken};
 use crate::witness::{self, Handle};
 
@@ -53,12 +53,12 @@ const RETRY: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 pub struct PeerService {
-    pub gate: Gate,
+    pub gate: Authenticator,
     /// Whose turn it is to have shares signed, or what else takes a thread its time.
     pub admission: Arc<Admission>,
-    pub contact: Contact,
-    pub heads: Heads,
-    pub healing: healing::Handle,
+    pub contact: RequestCoordinator,
+    pub heads: EntryHeaders,
+    pub healing: log_reset::Handle,
     pub calls: Arc<Places<u16>>,
     /// When it is true, streams that stay open end.
     pub halted: watch::Receiver<bool>,
@@ -96,7 +96,7 @@ impl PeerService {
         position: Position,
         lacking: Option<u64>,
         stood: Option<(u64, Digest)>,
-    ) -> Result<Compared, Status> {
+    ) -> Result<LogComparison, Status> {
         let ledger = self.contact.ledger.clone();
         // Whoever names an entry needs a few bytes, and that may have megabytes.
         let compared = self.admission.share(member, move || {
@@ -108,7 +108,7 @@ impl PeerService {
                 }
                 _ => false,
             };
-            Ok::<_, store::Error>(Compared { committed, ..compared })
+            Ok::<_, store::Error>(LogComparison { committed, ..compared })
         });
         compared.await?.map_err(error::internal)
     }
@@ -127,7 +127,7 @@ impl Peer for PeerService {
     async fn forward(&self, request: Request<ForwardRequest>) -> Answer<ForwardResponse> {
         let (member, _place) = self.caller(&request)?;
         self.contact.space.check()?;
-        let parents = spans::attached(request.metadata());
+        let parents = trace_spans::attached(request.metadata());
         let commands = request.into_inner().commands;
         bounded("commands", commands.len(), entry::MAX_COMMANDS)?;
         // What came goes as it is read: commands may wait for long.
@@ -146,7 +146,7 @@ impl Peer for PeerService {
         let room = self.contact.sequencer.room(member, &commands).map_err(unordered)?;
         self.check(member, &commands).await?;
         let spans =
-            spans::under(&parents, || debug_span!(target: TARGET, "forward", commands = commands.len()));
+            trace_spans::under(&parents, || debug_span!(target: TARGET, "forward", commands = commands.len()));
         let first = spans.first().cloned().unwrap_or_else(Span::none);
         let ordered = self.contact.sequencer.order_in(room, commands).instrument(first).await;
         Ok(Response::new(ForwardResponse { results: ordered.map_err(unordered)? }))
@@ -182,7 +182,7 @@ impl Peer for PeerService {
             let votes = votes.into_iter().map(received).collect::<Result<_, _>>()?;
             let acknowledgements =
                 acknowledgements.iter().map(|bytes| acknowledgement(bytes)).collect::<Result<_, _>>()?;
-            self.contact.witness.take_in(member, votes, acknowledgements).await;
+            self.contact.witness.ingest(member, votes, acknowledgements).await;
         }
         Ok(Response::new(CastVotesResponse {}))
     }
@@ -208,9 +208,9 @@ impl Peer for PeerService {
         }
         votes.truncate(MOST);
         acknowledgements.truncate(MOST);
-        let Compared { committed, parted } = match self.contact.consensus.locate(position).await {
+        let LogComparison { committed, parted } = match self.contact.consensus.locate(position).await {
             Some(position) => self.compare(member, position, first, stood).await?,
-            None => Compared::default(),
+            None => LogComparison::default(),
         };
         Ok(Response::new(GetVotesResponse {
             committed,
@@ -268,9 +268,9 @@ impl Peer for PeerService {
     async fn heal(&self, request: Request<HealRequest>) -> Answer<HealResponse> {
         let (member, _place) = self.caller(&request)?;
         let HealRequest { era, call, start } = request.into_inner();
-        let told = self.healing.answer(member, EraNews { era, call, start }).await;
+        let told = self.healing.answer(member, LogResetStatus { era, call, start }).await;
         let unhealthy = || Status::unavailable("this server is not known to be healthy");
-        let EraNews { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;
+        let LogResetStatus { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;
         Ok(Response::new(HealResponse { era, call, start }))
     }
 
@@ -280,7 +280,7 @@ impl Peer for PeerService {
             return Err(error::unavailable(reason));
         }
         let (view, message) = (Arc::clone(&self.contact.view), request.into_inner());
-        let handed = self.admission.share(member, move || handed(&view, message)).await??;
+        let handed = self.admission.share(member, move || received_bundle(&view, message)).await??;
         let exchange = handed.leaf().exchange;
         self.contact.witness.take_over(handed).await.map_err(|fault| match fault {
             witness::Error::Closed(reason) => error::unavailable(reason),
@@ -298,7 +298,7 @@ impl Peer for PeerService {
         let (member, place) = self.caller(&request)?;
         // An answer must be on its way before the caller gives up.
         let wait = limit(&request, LONGEST_WAIT) * 9 / 10;
-        let parents = spans::attached(request.metadata());
+        let parents = trace_spans::attached(request.metadata());
         let exchanges = request.into_inner().exchanges;
         bounded("exchanges", exchanges.len(), MOST)?;
         let exchanges: Vec<ExchangeId> =
@@ -306,7 +306,7 @@ impl Peer for PeerService {
                 || error::bad_field("exchanges", "malformed", "an exchange ID must be 32 bytes long".into()),
             )?;
         let asked = exchanges.len();
-        let spans = spans::under(&parents, || debug_span!(target: TARGET, "share", exchanges = asked));
+        let spans = trace_spans::under(&parents, || debug_span!(target: TARGET, "share", exchanges = asked));
         let first = spans.first().cloned().unwrap_or_else(Span::none);
         let decided: FuturesUnordered<_> = exchanges
             .into_iter()
@@ -332,8 +332,8 @@ impl Peer for PeerService {
 }
 
 /// What members answer comes in like what they send by themselves.
-impl Hears for Handle {
-    fn hear_votes(&self, member: u16, votes: Vec<Received>) {
+impl VoteReceiver for Handle {
+    fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>) {
         self.receive(member, votes);
     }
 
@@ -349,11 +349,11 @@ fn apart(sequences: Vec<u64>, held: impl Fn(&u64) -> bool) -> (Vec<u64>, Vec<u64
     (held, old)
 }
 
-type Told = (Vec<Received>, Vec<Signed<Acknowledgement>>);
+type VotesAndAcks = (Vec<ReceivedVote>, Vec<Signed<Acknowledgement>>);
 
 /// The votes on these entries, and the acknowledgements of their leaves, until it is enough for one answer.
-fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<Told, witness::Error> {
-    let (mut votes, mut acknowledgements) = Told::default();
+fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<VotesAndAcks, witness::Error> {
+    let (mut votes, mut acknowledgements) = VotesAndAcks::default();
     for sequence in sequences {
         votes.extend(witness.votes(sequence)?);
         acknowledgements.extend(witness.acknowledgements(sequence)?);
@@ -369,7 +369,7 @@ enum Ready {
     /// Its token, whatever this node has promised.
     Decided(Verdict, VerifiedToken),
     /// A share: it is certified.
-    Certified(Standing),
+    Certified(ExchangeStatus),
     /// Perhaps a share, on a certificate that was handed over, or on the own one.
     Handed,
     /// Nothing, in all the time that there was.
@@ -382,7 +382,7 @@ async fn ready(witness: Handle, id: ExchangeId, wait: Duration) -> (ExchangeId, 
         return (id, Ready::Decided(verdict, token));
     }
     // What was handed over need not wait for long: the own log may never have it. And it may be of a later round than what stands there.
-    let was_handed = matches!(witness.was_handed(&id), Ok(true));
+    let was_handed = matches!(witness.has_bundle(&id), Ok(true));
     let wait = if was_handed { wait.min(OWN) } else { wait };
     let certified = tokio::time::timeout(wait, witness.certified(&id)).await;
     let ready = match certified {

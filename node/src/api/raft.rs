@@ -5,7 +5,7 @@
 //!
 //! What a message may say is for the consensus layer's guard; here it is made sure who says it.
 //!
-//! Entries go over a stream for each member that stays open (a `Line`): a call of its own for each entry would cost
+//! Entries go over a stream for each member that stays open (a `PeerStream`): a call of its own for each entry would cost
 //! both sides more than the entry does. It carries one message and then its answer, so an answer can't be taken for
 //! another's: a line whose answer nobody waited for is closed, and the next message opens a new one.
 //!
@@ -33,12 +33,12 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::Answer;
 use crate::consensus::guard::Violation;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
-use crate::host::halt::halted;
+use crate::host::shutdown::halted;
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::members::calls::{self, connect, consensus_client};
 use crate::telemetry::assess::explain;
@@ -47,7 +47,7 @@ use crate::telemetry::assess::explain;
 type Refusals = LogThrottle<(u64, Discriminant<consensus::Refusal>, Option<Discriminant<Violation>>)>;
 
 pub struct RaftService {
-    gate: Gate,
+    gate: Authenticator,
     group: ClusterId,
     consensus: consensus::Handle,
     halted: watch::Receiver<bool>,
@@ -57,7 +57,7 @@ pub struct RaftService {
 impl RaftService {
     /// Hands messages of members for this group to `consensus`, until `halted`.
     pub fn new(
-        gate: Gate,
+        gate: Authenticator,
         group: ClusterId,
         consensus: consensus::Handle,
         halted: watch::Receiver<bool>,
@@ -165,16 +165,16 @@ pub struct RaftTransport {
     /// The connections for snapshots, if they have their own.
     snapshots: Arc<[ConsensusClient<Channel>]>,
     /// The open line to each member, while nothing is under way on it.
-    lines: Arc<Mutex<HashMap<u64, Line>>>,
+    lines: Arc<Mutex<HashMap<u64, PeerStream>>>,
 }
 
 /// An open stream of entries to a member, and of its answers.
-struct Line {
+struct PeerStream {
     messages: mpsc::Sender<RaftMessage>,
     answers: Streaming<RaftMessage>,
 }
 
-impl Line {
+impl PeerStream {
     /// Opens it with its first message: that way there is one round trip, and Raft does not wait for two.
     async fn open(
         mut client: ConsensusClient<Channel>,
@@ -241,7 +241,7 @@ impl Transport for RaftTransport {
                 }
             }
         }
-        let mut line = carried(Line::open(self.client(to)?, self.group, message(request)).await)?;
+        let mut line = carried(PeerStream::open(self.client(to)?, self.group, message(request)).await)?;
         let answer = carried(line.answer().await)?;
         self.lines.lock().insert(to, line);
         Ok(answer)

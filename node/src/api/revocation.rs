@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
 
-use super::contact::Contact;
+use super::contact::RequestCoordinator;
 use super::error;
 use crate::ledger::Exchanges as _;
 
@@ -18,7 +18,7 @@ use crate::ledger::Exchanges as _;
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Has the revocation ordered until the ledger has it, for as long as the caller waits.
-pub(super) async fn revoke(contact: &Contact, approved: Vec<u8>) -> Result<(), Status> {
+pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<(), Status> {
     let (view, ledger) = (&contact.view, &contact.ledger);
     let agreed = ApprovedRevocation::parse(&approved).and_then(|approved| approved.agreed(view));
     let revoked = agreed.map_err(|fault| error::bad_field("revocation", "invalid", fault.to_string()))?;
@@ -30,7 +30,7 @@ pub(super) async fn revoke(contact: &Contact, approved: Vec<u8>) -> Result<(), S
     }
     let command = Command::Revoke(approved);
     while !ledger.is_revoked(&revoked.certificate).map_err(error::internal)? {
-        match contact.hand_in(&command).await {
+        match contact.submit_command(&command).await {
             Ok(result) if result.kind() == Kind::Decided => {
                 // It is in the leader's ledger, and comes here next.
                 let mut here = ledger.watch();

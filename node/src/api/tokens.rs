@@ -14,11 +14,11 @@ use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
 use super::admission::{Admission, Client};
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::{self, Answer};
 use crate::members::wire::{exchange, token, token_copy};
 use crate::messages::{TOKENS, TokenCopy};
-use crate::witness::copies::Handle;
+use crate::witness::token_replication::Handle;
 
 /// How many calls of one member may be under way: it has one for each moment at which it makes tokens.
 const CALLS: usize = 32;
@@ -26,7 +26,7 @@ const CALLS: usize = 32;
 const RETRY: Duration = Duration::from_secs(1);
 
 pub struct TokensService {
-    pub gate: Gate,
+    pub gate: Authenticator,
     /// Whose turn it is to have a token checked.
     pub admission: Arc<Admission>,
     pub view: Arc<View>,
@@ -75,7 +75,7 @@ impl Tokens for TokensService {
             return Err(too_many(tokens.len(), TOKENS));
         }
         let copies = tokens.iter().map(token_copy).collect::<Result<_, _>>()?;
-        self.copies.take_in(member, copies).map_err(error::internal)?;
+        self.copies.ingest(member, copies).map_err(error::internal)?;
         Ok(Response::new(HandInTokensResponse {}))
     }
 

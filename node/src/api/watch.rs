@@ -42,16 +42,16 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sle
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::admission::layer::Arrival;
+use super::admission::layer::ArrivalPermit;
 use super::admission::window::Window;
 use super::admission::{Admission, Party};
-use super::contact::{Admitted, Contact};
+use super::contact::{VerifiedRequest, RequestCoordinator};
 use super::error;
 use super::exchange::outcome;
 use crate::config::Limits;
 use crate::host::clock;
-use crate::host::halt::halted;
-use crate::ledger::{Exchange, Owner, Stage};
+use crate::host::shutdown::halted;
+use crate::ledger::{Exchange, Owner, HandoverStage};
 use crate::store::VerifiedToken;
 
 /// How often undecided is said again.
@@ -68,7 +68,7 @@ const GRACE: Duration = Duration::from_secs(10);
 const PART: usize = 32;
 
 pub struct Watchers {
-    contact: Contact,
+    contact: RequestCoordinator,
     window: Window,
     places: Seats,
     halted: watch::Receiver<bool>,
@@ -76,7 +76,7 @@ pub struct Watchers {
 
 impl Watchers {
     pub fn new(
-        contact: Contact,
+        contact: RequestCoordinator,
         admission: &Admission,
         limits: &Limits,
         halted: watch::Receiver<bool>,
@@ -88,9 +88,9 @@ impl Watchers {
     /// Watches the exchange of a request that was admitted, and arrived so: a watcher's place takes that of the request.
     pub(super) fn watch(
         &self,
-        admitted: Admitted,
+        admitted: VerifiedRequest,
         source: Source,
-        arrival: Option<&Arrival>,
+        arrival: Option<&ArrivalPermit>,
     ) -> Result<BoxStream<'static, Result<Outcome, Status>>, Status> {
         let place = self.places.take(admitted.party, admitted.signer);
         let place = place.map_err(|full| error::overloaded(&full, RETRY))?;
@@ -167,9 +167,9 @@ impl Seats {
 }
 
 /// A watcher's place, for as long as this lives, and no longer than a stream may last.
-pub(super) struct Seat(AbortHandle);
+pub(super) struct WatchPermit(AbortHandle);
 
-impl Seat {
+impl WatchPermit {
     /// After `longest` the place is free, and the connection cut: its stream may never be asked for anything again.
     pub(super) fn new(place: impl Send + 'static, connection: Arc<Connection>, longest: Duration) -> Self {
         let ending = tokio::spawn(async move {
@@ -181,7 +181,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for WatchPermit {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -193,7 +193,7 @@ struct Watching {
     verdict: BoxFuture<'static, Result<Decided, Status>>,
     /// Whether there was a verdict when it began.
     stands: bool,
-    contact: Contact,
+    contact: RequestCoordinator,
     signs: Interval,
     end: Instant,
     halted: watch::Receiver<bool>,
@@ -222,8 +222,8 @@ impl Watching {
 }
 
 async fn verdict(
-    contact: Contact,
-    admitted: Admitted,
+    contact: RequestCoordinator,
+    admitted: VerifiedRequest,
     window: Window,
     source: Source,
 ) -> Result<Decided, Status> {
@@ -240,9 +240,9 @@ async fn verdict(
 }
 
 /// Waits until the exchange is left to the next epoch, of whose verdict nothing would be heard here.
-async fn handed_over(contact: &Contact, admitted: &Admitted) {
+async fn handed_over(contact: &RequestCoordinator, admitted: &VerifiedRequest) {
     let tenure = contact.ledger.tenure();
-    tenure.reached(Stage::is_final).await;
+    tenure.reached(HandoverStage::is_final).await;
     if tenure.owner_of(admitted.nro.bytes()) == Owner::This {
         pending().await
     }
@@ -250,8 +250,8 @@ async fn handed_over(contact: &Contact, admitted: &Admitted) {
 
 /// Asks for Expired when it is due.
 async fn expiry(
-    contact: &Contact,
-    admitted: &Admitted,
+    contact: &RequestCoordinator,
+    admitted: &VerifiedRequest,
     window: &Window,
     source: Source,
 ) -> Result<Decided, Status> {
@@ -272,7 +272,7 @@ async fn expiry(
                     continue;
                 }
             };
-            let admitted = Admitted { now: clock::now(), nro: admitted.nro.clone(), ..*admitted };
+            let admitted = VerifiedRequest { now: clock::now(), nro: admitted.nro.clone(), ..*admitted };
             let demand = contact.demand(&admitted, Verdict::Expired, None)?;
             let decided = contact.decide(&admitted, &demand).await.inspect(move |_| permit.complete());
             match decided {
@@ -315,7 +315,7 @@ mod tests {
     async fn who_takes_nothing_has_a_place_for_no_longer_than_a_stream_may_last() {
         let (seats, connection) = (Seats::new(1, 1), Connection::new());
         let long = Duration::from_secs(30);
-        let seat = |longest| Seat::new(take(&seats, KEYS[0]).unwrap(), Arc::clone(&connection), longest);
+        let seat = |longest| WatchPermit::new(take(&seats, KEYS[0]).unwrap(), Arc::clone(&connection), longest);
         // One that ends in time leaves its place, and the connection as it is.
         drop(seat(long));
         crate::testing::until("a free place", || take(&seats, KEYS[0]).is_ok()).await;

@@ -15,8 +15,8 @@ use fairpost_proto::ceremony::{Kept, Transcript};
 use fairpost_proto::trust::Trust;
 use tracing::{info, warn};
 
-use super::machine::State;
-use super::{Error, Paths, kept};
+use super::state_machine::State;
+use super::{Error, Paths, state_file};
 use crate::config::Config;
 use crate::keys::{ShareFile, public_file, read_passphrase};
 use crate::store::Store;
@@ -69,7 +69,7 @@ pub fn complete(config: &Config, paths: &Paths) -> Result<(), Error> {
         let (_, trust) = transcript.check()?;
         write(&config.trust, armor::encode(armor::TRUST, &trust.to_bytes()).as_bytes())?;
     }
-    kept::File::new(paths.kept.clone()).erase()
+    state_file::StateFile::new(paths.kept.clone()).erase()
 }
 
 /// Removes the log of a ceremony that is over; it must not be in use any more.
@@ -121,7 +121,7 @@ mod tests {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let (state, kept) = finished(&world);
         let (config, paths) = here(folder.path());
-        kept::File::new(paths.kept.clone()).put(&kept[0]).unwrap();
+        state_file::StateFile::new(paths.kept.clone()).put(&kept[0]).unwrap();
         let nowhere = || folder.path().join("nowhere").join("file");
         let there = || {
             let files = [&config.share, &paths.transcript, &config.trust, &paths.kept];
@@ -156,7 +156,7 @@ mod tests {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let (state, kept) = finished(&world);
         let (config, paths) = here(folder.path());
-        kept::File::new(paths.kept.clone()).put(&kept[1]).unwrap();
+        state_file::StateFile::new(paths.kept.clone()).put(&kept[1]).unwrap();
         finish(&config, &paths, &state, Some(&kept[1])).unwrap();
         assert!(paths.transcript.exists() && config.trust.exists());
         assert!(!config.share.exists() && !paths.kept.exists());

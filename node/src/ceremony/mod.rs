@@ -5,10 +5,10 @@
 //!
 //! # Specification
 //!
-//! The members of the proposal keep a log of their own by Raft ([`machine`] applies it), in which the messages of
+//! The members of the proposal keep a log of their own by Raft ([`state_machine`] applies it), in which the messages of
 //! [`fairpost_proto::ceremony`] are ordered. Whoever has one for it gives it to the node that leads ([`service`]), which
-//! orders it if it counts. Each node does what it has to do as often as the log changes ([`member`]), and keeps what it
-//! must not forget in a file ([`kept`]). Whoever leads and does not order what counts is replaced ([`trial`]). With the token over the genesis there, it writes its share, the transcript and
+//! orders it if it counts. Each node does what it has to do as often as the log changes ([`participant`]), and keeps what it
+//! must not forget in a file ([`state_file`]). Whoever leads and does not order what counts is replaced ([`leader_probe`]). With the token over the genesis there, it writes its share, the transcript and
 //! the trust file, in this order, and destroys what it kept ([`finish`]). From then on it is a node of the cluster, and gives
 //! the transcript to members that missed the end. A node that is given another proposal before there is a transcript begins anew:
 //! it destroys what it has of the ceremony for the old one.
@@ -26,16 +26,16 @@
 //! - What a member keeps during the ceremony is gone before it serves as a node of the cluster (`finish`).
 
 pub mod finish;
-pub mod kept;
-pub(crate) mod leader;
-pub mod machine;
-pub mod member;
+pub mod state_file;
+pub(crate) mod leader_timeout;
+pub mod state_machine;
+pub mod participant;
 pub mod peers;
 pub mod service;
 #[cfg(test)]
 pub(crate) mod testing;
 mod transcript;
-pub mod trial;
+pub mod leader_probe;
 
 use std::path::PathBuf;
 

@@ -18,14 +18,14 @@ use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::leader;
-use super::machine::Log;
-use super::transcript::{Source, Transcripts};
-use super::trial::{Account, Trials};
+use super::leader_timeout;
+use super::state_machine::CeremonyMachine;
+use super::transcript::{TranscriptSource, TranscriptStreams};
+use super::leader_probe::{ProbeRequester, LeaderProbes};
 use crate::consensus::{self, MAX_SUSPICIONS};
-use crate::host::fair::{Bound, Bounds};
-use crate::host::turns::{Turns, off_thread};
-use crate::members::auth::Gate;
+use crate::host::fair_queue::{LimitScope, QueueLimits};
+use crate::host::fair_semaphore::{FairSemaphore, off_thread};
+use crate::members::auth::Authenticator;
 use crate::members::error::Answer;
 
 /// How many messages may wait to be read on one account.
@@ -33,18 +33,18 @@ const WAITING: usize = 64;
 
 /// Has messages ordered: here if this node leads, else by the one that does. Clones are the same.
 #[derive(Clone)]
-pub struct Orderer {
+pub struct MessageProposer {
     pub consensus: consensus::Handle,
-    pub log: Log,
-    pub peers: Arc<dyn Others>,
-    pub(crate) trials: Trials,
+    pub log: CeremonyMachine,
+    pub peers: Arc<dyn PeerLinks>,
+    pub(crate) trials: LeaderProbes,
     /// Whose messages are read: of each account one at a time, since that takes a thread its time, and there may come any number.
-    reading: Turns<Account, ()>,
+    reading: FairSemaphore<ProbeRequester, ()>,
     /// The most bytes that a message has.
     most: usize,
 }
 
-pub trait Others: Send + Sync + 'static {
+pub trait PeerLinks: Send + Sync + 'static {
     /// Has a member order a message, which it does only if it leads. Gives why the message does not count, or nothing; the error says
     /// why it was not ordered.
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>>;
@@ -53,19 +53,19 @@ pub trait Others: Send + Sync + 'static {
     fn suspect(&self, suspicions: Vec<Vec<u8>>, message: Vec<u8>) -> BoxFuture<'static, ()>;
 }
 
-impl Orderer {
+impl MessageProposer {
     /// This node's part in the log, the log's state, and the way to the others.
-    pub fn new(consensus: consensus::Handle, log: Log, peers: Arc<dyn Others>) -> Self {
+    pub fn new(consensus: consensus::Handle, log: CeremonyMachine, peers: Arc<dyn PeerLinks>) -> Self {
         let quorum = log.ceremony().proposal().quorum();
-        let one = Bound { working: 1, held: WAITING };
+        let one = LimitScope { working: 1, held: WAITING };
         let cores = available_parallelism().map_or(1, usize::from);
-        let all = Bound { working: cores, held: usize::MAX };
+        let all = LimitScope { working: cores, held: usize::MAX };
         Self {
             consensus,
             log,
             peers,
-            trials: Trials::default(),
-            reading: Turns::new(Bounds { lane: one, group: one, all }),
+            trials: LeaderProbes::default(),
+            reading: FairSemaphore::new(QueueLimits { lane: one, group: one, all }),
             most: Message::most_bytes(quorum.n(), quorum.q()),
         }
     }
@@ -73,7 +73,7 @@ impl Orderer {
     /// Does what takes its time with a message, when it is this account's turn. Fails if too many wait on it.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        account: Account,
+        account: ProbeRequester,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
         let turn = self.reading.take(account, ()).await.map_err(|_| "too many key ceremony messages are queued")?;
@@ -81,7 +81,7 @@ impl Orderer {
     }
 
     /// Sees to it that a message that counts is ordered, whoever leads.
-    pub fn insist(&self, account: Account, message: Vec<u8>) {
+    pub fn order_with_retry(&self, account: ProbeRequester, message: Vec<u8>) {
         self.trials.begin(self, account, message);
     }
 
@@ -94,13 +94,13 @@ impl Orderer {
     ) -> Result<(), suspicion::Error> {
         self.consensus.hear_suspicions(suspicions)?;
         if !message.is_empty() {
-            self.insist(Account::Member(member), message);
+            self.order_with_retry(ProbeRequester::Member(member), message);
         }
         Ok(())
     }
 
     pub async fn pass_on(self) {
-        leader::pass_on(self.consensus.clone(), |suspicions| self.peers.suspect(suspicions, Vec::new()))
+        leader_timeout::pass_on(self.consensus.clone(), |suspicions| self.peers.suspect(suspicions, Vec::new()))
             .await;
     }
 
@@ -109,7 +109,7 @@ impl Orderer {
     /// leads, or who does gave no answer.
     pub async fn submit(
         &self,
-        account: Account,
+        account: ProbeRequester,
         message: Vec<u8>,
         passed_on: bool,
     ) -> Result<String, String> {
@@ -124,7 +124,7 @@ impl Orderer {
         self.peers.submit(leader, message).await
     }
 
-    async fn order(&self, account: Account, bytes: Vec<u8>) -> Result<String, String> {
+    async fn order(&self, account: ProbeRequester, bytes: Vec<u8>) -> Result<String, String> {
         let log = self.log.clone();
         // What does not count is not worth a place in the log.
         let judged = self.read(account, move || match Message::parse(&bytes) {
@@ -146,7 +146,7 @@ impl Orderer {
 
 pub enum Stage {
     Running {
-        orderer: Orderer,
+        orderer: MessageProposer,
         /// Why this node can't go on, if it can't.
         lost: watch::Receiver<Option<String>>,
     },
@@ -158,18 +158,18 @@ pub enum Stage {
 }
 
 pub struct CeremonyService {
-    gate: Gate,
+    gate: Authenticator,
     name: String,
     stage: Stage,
-    transcripts: Transcripts,
+    transcripts: TranscriptStreams,
 }
 
 impl CeremonyService {
     /// The service of the node with this name, for those whom the gate lets in.
-    pub fn new(gate: Gate, name: String, stage: Stage) -> Self {
-        let transcripts = Transcripts::new(match &stage {
-            Stage::Running { orderer, .. } => Source::Log(orderer.log.clone()),
-            Stage::Finished { transcript, .. } => Source::File(transcript.clone()),
+    pub fn new(gate: Authenticator, name: String, stage: Stage) -> Self {
+        let transcripts = TranscriptStreams::new(match &stage {
+            Stage::Running { orderer, .. } => TranscriptSource::Log(orderer.log.clone()),
+            Stage::Finished { transcript, .. } => TranscriptSource::File(transcript.clone()),
         });
         Self { gate, name, stage, transcripts }
     }
@@ -180,7 +180,7 @@ impl Service for CeremonyService {
     type GetTranscriptStream = BoxStream<'static, Result<TranscriptPart, Status>>;
 
     async fn submit(&self, request: Request<SubmitRequest>) -> Answer<SubmitResponse> {
-        let account = self.gate.operator(&request)?.map_or(Account::Operators, Account::Member);
+        let account = self.gate.operator(&request)?.map_or(ProbeRequester::Operators, ProbeRequester::Member);
         let SubmitRequest { message, passed_on } = request.into_inner();
         let Stage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         let (found, most) = (message.len(), orderer.most);
@@ -190,10 +190,10 @@ impl Service for CeremonyService {
             )));
         }
         if !passed_on {
-            orderer.insist(account, message.clone());
+            orderer.order_with_retry(account, message.clone());
         }
         // What a member sends is not passed on unread: it would be read on this node's account.
-        let passed_on = passed_on || account != Account::Operators;
+        let passed_on = passed_on || account != ProbeRequester::Operators;
         let refusal = orderer.submit(account, message, passed_on).await.map_err(Status::unavailable)?;
         Ok(Response::new(SubmitResponse { refusal }))
     }
@@ -251,7 +251,7 @@ fn is_over() -> Status {
     Status::failed_precondition("the key ceremony is over: this cluster has its key")
 }
 
-fn progress(log: &Log) -> CeremonyProgress {
+fn progress(log: &CeremonyMachine) -> CeremonyProgress {
     let ceremony = log.ceremony();
     let (proposal, progress) = (ceremony.proposal(), ceremony.progress());
     let name = |index: &u16| name(proposal, *index);

@@ -7,7 +7,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::proposal::Proposal;
 use rand::rngs::OsRng;
 
-use super::machine::State;
+use super::state_machine::State;
 use crate::testing::World;
 
 /// The ceremony of the world's members for a proposal of this name, before its first message.

@@ -19,7 +19,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::task::spawn_blocking;
 use tonic::Status;
 
-use super::machine::Log;
+use super::state_machine::CeremonyMachine;
 use crate::members::error;
 
 /// A part of a transcript has so many bytes.
@@ -32,14 +32,14 @@ const IN_MEMORY: usize = 4;
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(super) enum Source {
+pub(super) enum TranscriptSource {
     /// The ceremony goes on.
-    Log(Log),
+    Log(CeremonyMachine),
     /// It is over.
     File(PathBuf),
 }
 
-impl Source {
+impl TranscriptSource {
     fn open(self) -> io::Result<Box<dyn Read + Send>> {
         match self {
             Self::Log(log) => Ok(Box::new(Cursor::new(log.transcript()))),
@@ -48,16 +48,16 @@ impl Source {
     }
 }
 
-pub(super) struct Transcripts {
-    source: Source,
+pub(super) struct TranscriptStreams {
+    source: TranscriptSource,
     places: Arc<Places<KeyId>>,
 }
 
-impl Transcripts {
-    pub(super) fn new(source: Source) -> Self {
+impl TranscriptStreams {
+    pub(super) fn new(source: TranscriptSource) -> Self {
         let all = match source {
-            Source::Log(_) => IN_MEMORY,
-            Source::File(_) => usize::MAX,
+            TranscriptSource::Log(_) => IN_MEMORY,
+            TranscriptSource::File(_) => usize::MAX,
         };
         Self { source, places: Places::new(EACH, all) }
     }
@@ -121,7 +121,7 @@ mod tests {
 
     /// What comes of a hundred calls of which nobody takes a part.
     async fn given(
-        transcripts: &Transcripts,
+        transcripts: &TranscriptStreams,
         caller: impl Fn(u8) -> KeyId,
     ) -> Vec<BoxStream<'static, Result<TranscriptPart, Status>>> {
         let mut given = Vec::new();
@@ -139,7 +139,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("transcript");
         std::fs::write(&path, vec![1; 3 * PART]).unwrap();
-        let transcripts = Transcripts::new(Source::File(path.clone()));
+        let transcripts = TranscriptStreams::new(TranscriptSource::File(path.clone()));
         let [rogue, other] = [1, 2].map(|key| KeyId::new([key; 32]));
         let mut held = given(&transcripts, |_| rogue).await;
         assert_eq!(held.len(), EACH);
@@ -159,8 +159,8 @@ mod tests {
     async fn while_the_ceremony_goes_on_few_have_its_transcript_in_memory() {
         let state = state(&World::new(), "ours");
         let proposal = state.ceremony.proposal();
-        let log = Log::new(proposal, ApprovedProposal::new(proposal.clone()));
-        let transcripts = Transcripts::new(Source::Log(log));
+        let log = CeremonyMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
+        let transcripts = TranscriptStreams::new(TranscriptSource::Log(log));
         let mut held = given(&transcripts, |call| KeyId::new([call; 32])).await;
         assert_eq!(held.len(), IN_MEMORY);
         let mut parts = held.remove(0);

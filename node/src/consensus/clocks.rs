@@ -40,7 +40,7 @@ const LASTING: Duration = Duration::from_secs(2);
 
 /// How far clocks may differ, and how many must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Agreement {
+pub struct SkewPolicy {
     /// How many members there are.
     pub members: usize,
     /// How many of them must witness an entry.
@@ -49,14 +49,14 @@ pub struct Agreement {
     pub skew: Span,
 }
 
-impl Agreement {
+impl SkewPolicy {
     /// Any clock will do.
     pub const NONE: Self = Self { members: 1, quorum: 0, skew: Span::from_millis(u64::MAX) };
 }
 
 /// Why this node must not lead just now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unfit {
+pub enum UnfitToLead {
     #[error(
         "this server's clock shows {now}, and {} more than {skew} away, so fewer than {quorum} of {members} members \
          would vote for its entries; synchronize the clock (NTP)",
@@ -106,12 +106,12 @@ struct Heard {
 #[derive(Clone)]
 pub struct Clocks {
     clock: Clock,
-    agreement: Agreement,
+    agreement: SkewPolicy,
     heard: Arc<Mutex<BTreeMap<u64, Heard>>>,
 }
 
 impl Clocks {
-    pub(super) fn new(clock: Clock, agreement: Agreement) -> Self {
+    pub(super) fn new(clock: Clock, agreement: SkewPolicy) -> Self {
         Self { clock, agreement, heard: Arc::default() }
     }
 
@@ -160,27 +160,27 @@ impl Clocks {
 
     /// Whether the log ends with what is stamped too far ahead of this node's clock: `last` is the latest time of its entries that are not
     /// applied yet.
-    pub(super) fn check_tail(&self, last: Option<Timestamp>) -> Option<Unfit> {
+    pub(super) fn check_tail(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
         let (now, skew) = (self.now(), self.agreement.skew);
         let last = last.filter(|last| *last > now.plus(skew))?;
-        Some(Unfit::Log { now, last, skew })
+        Some(UnfitToLead::Log { now, last, skew })
     }
 
     /// Whether this node's clock is fit to stamp entries. `last` is the latest time of the entries in
     /// its log that are not applied yet.
-    pub(super) fn unfit(&self, last: Option<Timestamp>) -> Option<Unfit> {
+    pub(super) fn unfit(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
         if let Some(unfit) = self.check_tail(last) {
             return Some(unfit);
         }
-        let Agreement { members, quorum, skew } = self.agreement;
+        let SkewPolicy { members, quorum, skew } = self.agreement;
         let away = self.contradicted()?;
-        Some(Unfit::Clock { now: self.now(), away, skew, quorum, members })
+        Some(UnfitToLead::Clock { now: self.now(), away, skew, quorum, members })
     }
 
     /// The members whose clocks are too far from this node's, and how far ahead of it in milliseconds, if they are so many that this node's is
     /// the wrong one: more than may be compromised, and too many for a quorum with it.
     pub(super) fn contradicted(&self) -> Option<Vec<(u64, i64)>> {
-        let Agreement { members, quorum, skew } = self.agreement;
+        let SkewPolicy { members, quorum, skew } = self.agreement;
         let (now, at) = (self.now(), Instant::now());
         let heard = self.heard.lock();
         let ahead = heard.iter().filter_map(|(member, heard)| Some((*member, heard.ahead(now, at)?)));
@@ -231,7 +231,7 @@ mod tests {
         let now = Arc::new(AtomicU64::new(START));
         let clock = Arc::clone(&now);
         let clock = Arc::new(move || Timestamp::from_millis(clock.load(Ordering::SeqCst)).unwrap());
-        (now, Clocks::new(clock, Agreement { members: 4, quorum: 3, skew: SKEW }))
+        (now, Clocks::new(clock, SkewPolicy { members: 4, quorum: 3, skew: SKEW }))
     }
 
     fn at(millis: u64) -> Timestamp {
@@ -271,7 +271,7 @@ mod tests {
             let (_, clocks) = clocks();
             clocks.heard(1, at(wrong), asked());
             clocks.heard(2, at(wrong), asked());
-            assert!(matches!(clocks.unfit(None), Some(Unfit::Clock { away, .. }) if away.len() == 2));
+            assert!(matches!(clocks.unfit(None), Some(UnfitToLead::Clock { away, .. }) if away.len() == 2));
         }
     }
 
@@ -305,7 +305,7 @@ mod tests {
     fn a_log_that_ends_in_the_future_is_not_led_from() {
         let (_, clocks) = clocks();
         assert_eq!(clocks.unfit(Some(at(START + 10_000))), None);
-        assert!(matches!(clocks.unfit(Some(at(START + 10_001))), Some(Unfit::Log { .. })));
+        assert!(matches!(clocks.unfit(Some(at(START + 10_001))), Some(UnfitToLead::Log { .. })));
     }
 
     #[test]

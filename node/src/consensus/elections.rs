@@ -41,25 +41,25 @@ use tracing::{debug, info};
 use super::backoff::MAX_FACTOR;
 use super::guard;
 use super::handle::{Handle, Refusal};
-use super::message::{self, Elect, Elected, Front};
+use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use super::network::Network;
-use super::step_down::Tail;
+use super::step_down::UnappliedTail;
 use super::transport::Transport;
 use super::types::{LogId, Vote};
-use super::{clocks, metrics, transfer};
-use crate::host::beat;
+use super::{clocks, metrics, leader_transfer};
+use crate::host::ticker;
 
 /// How many terms this node catches up with before it calls. Who lies could tell it of any.
 const MOST_BEHIND: u64 = 8;
 
 /// Whom this node follows, or has voted for, and when it last heard of that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Followed {
+pub(super) struct LastLeaderContact {
     pub(super) vote: Vote,
     heard: Option<Instant>,
 }
 
-impl Followed {
+impl LastLeaderContact {
     /// Whether a leader was heard within its lease, or somebody was voted for just now.
     fn is_fresh(&self, lease: Duration, heartbeat: Duration) -> bool {
         let fresh = if self.vote.committed { lease } else { heartbeat };
@@ -74,25 +74,25 @@ impl Handle {
     ///
     /// If the message is refused, this node is [`recovering`](Self::recovering) or was set back, or Raft has stopped.
     pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
-        let (front, request) = Front::split(request)?;
-        let request: Elect = message::decode(request)?;
+        let (front, request) = MessageHeader::split(request)?;
+        let request: ElectionRequest = message::decode(request)?;
         guard::check_vote(from, &request)?;
-        let (grants, transfer) = transfer::parted(&front.shown);
+        let (grants, transfer) = leader_transfer::parted(&front.shown);
         let (held, is_named) = self.admit(from, &request, front.time, &transfer).await?;
-        if !is_named && self.leads_firmly() {
+        if !is_named && self.has_leader_lease() {
             // As a follower answers within the lease.
-            let refused = Elected { vote: held, vote_granted: false, last_log_id: None };
+            let refused = ElectionResponse { vote: held, vote_granted: false, last_log_id: None };
             return self.answer(&refused, Bytes::new());
         }
         let term = request.vote.leader_id.term;
         // openraft takes the greater number of two in one term for the later candidate.
         let later = request.vote.leader_id > held.leader_id;
         // What an honest member found due is due here as well: else voters whose turns differ would never elect together.
-        if later && !self.inner().grants.bear_out(from, term, &grants) {
+        if later && !self.inner().grants.has_honest_grant(from, term, &grants) {
             self.inner().doubts.check_turn(from)?;
         }
         if is_named {
-            self.let_go(&held, request.vote).await?;
+            self.release_leader(&held, request.vote).await?;
         }
         let answer = Box::pin(self.raft().vote(request)).await;
         let answer = answer.map_err(|error| Refusal::Fatal(error.to_string()))?;
@@ -110,8 +110,8 @@ impl Handle {
     ///
     /// If the message is none that a candidate sends, or Raft has stopped.
     pub async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
-        let (front, request) = Front::split(request)?;
-        let request: Elect = message::decode(request)?;
+        let (front, request) = MessageHeader::split(request)?;
+        let request: ElectionRequest = message::decode(request)?;
         guard::check_vote(from, &request)?;
         let admitted = match self.admit(from, &request, front.time, &Bytes::new()).await {
             Err(Refusal::Fatal(problem)) => return Err(Refusal::Fatal(problem)),
@@ -126,10 +126,10 @@ impl Handle {
         let (lease, heartbeat) =
             (self.options().lease() * self.backoff(followed.vote), self.options().heartbeat);
         let would = admitted
-            && !self.leads_firmly()
+            && !self.has_leader_lease()
             && !followed.is_fresh(lease, heartbeat)
             && request.last_log_id >= self.last_log_id();
-        let answer = Elected { vote: followed.vote, vote_granted: would, last_log_id: None };
+        let answer = ElectionResponse { vote: followed.vote, vote_granted: would, last_log_id: None };
         self.answer(&answer, Bytes::new())
     }
 
@@ -138,7 +138,7 @@ impl Handle {
     async fn admit(
         &self,
         from: u64,
-        request: &Elect,
+        request: &ElectionRequest,
         theirs: Timestamp,
         transfer: &Bytes,
     ) -> Result<(Vote, bool), Refusal> {
@@ -149,7 +149,7 @@ impl Handle {
         if let Some(reason) = self.recovering() {
             return Err(Refusal::Recovering(reason));
         }
-        if self.log().is_set_back() {
+        if self.log().is_rolled_back() {
             return Err(Refusal::SetBack);
         }
         inner.clocks.check_candidate(theirs)?;
@@ -178,10 +178,10 @@ impl Handle {
         self.inner().backoff.lock().factor(std::time::Instant::now())
     }
 
-    pub(super) async fn followed_since(&self) -> Result<Followed, Refusal> {
+    pub(super) async fn followed_since(&self) -> Result<LastLeaderContact, Refusal> {
         let asked = self
             .raft()
-            .with_raft_state(|state| Followed { vote: *state.vote_ref(), heard: state.vote_last_modified() });
+            .with_raft_state(|state| LastLeaderContact { vote: *state.vote_ref(), heard: state.vote_last_modified() });
         Box::pin(asked).await.map_err(|error| Refusal::Fatal(error.to_string()))
     }
 
@@ -191,7 +191,7 @@ impl Handle {
     }
 
     /// Why this node may not stand for election just now, if it may not.
-    pub(super) fn bars_from_lead(&self, tail: &mut Tail) -> Option<String> {
+    pub(super) fn bars_from_lead(&self, tail: &mut UnappliedTail) -> Option<String> {
         let inner = self.inner();
         if self.is_resting() {
             return Some("it was told to step down, or is shutting down".into());
@@ -215,7 +215,7 @@ pub(super) async fn run<T: Transport>(handle: Handle, network: Network<T>) {
 }
 
 async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
-    let mut tail = Tail::default();
+    let mut tail = UnappliedTail::default();
     // When this node asked last, and how often in vain.
     let (mut asked, mut vain) = (Instant::now(), 0_u32);
     let mut has_called = false;
@@ -234,7 +234,7 @@ async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
             continue;
         }
         let vote = Vote::new(before.vote.leader_id.term.saturating_add(1), handle.id());
-        let request = Elect { vote, last_log_id: handle.last_log_id() };
+        let request = ElectionRequest { vote, last_log_id: handle.last_log_id() };
         let Some(told) = would_elect(&handle, &network, &request, vain).await else {
             vain = vain.saturating_add(1);
             handle.miss_leader();
@@ -265,7 +265,7 @@ async fn silence<T: Transport>(
     network: &Network<T>,
     asked: Instant,
     vain: u32,
-) -> Option<Followed> {
+) -> Option<LastLeaderContact> {
     let options = handle.options();
     let alone = handle.inner().grants.others(handle.id()).is_empty();
     let drawn = rand::thread_rng().gen_range(options.election_min..=options.election_max);
@@ -308,7 +308,7 @@ async fn silence<T: Transport>(
 async fn would_elect<T: Transport>(
     handle: &Handle,
     network: &Network<T>,
-    request: &Elect,
+    request: &ElectionRequest,
     vain: u32,
 ) -> Option<u64> {
     let grants = &handle.inner().grants;
@@ -337,7 +337,7 @@ async fn would_elect<T: Transport>(
 async fn ask_clocks<T: Transport>(handle: &Handle, network: &Network<T>, now: Vote) {
     let vote = Vote::new(now.leader_id.term, handle.id());
     // With the last entry it would be refused if the leader has a higher id: that entry is later than this vote.
-    let request = Elect { vote, last_log_id: None };
+    let request = ElectionRequest { vote, last_log_id: None };
     let asked = handle.inner().grants.others(handle.id()).into_iter().map(|(id, member)| {
         let connection = network.connection(id, &member);
         let request = &request;
@@ -352,7 +352,7 @@ async fn ask_clocks<T: Transport>(handle: &Handle, network: &Network<T>, now: Vo
 /// an election may take.
 async fn keep_heard<T: Transport>(handle: &Handle, network: &Network<T>, vote: Vote) {
     let heartbeat = handle.options().heartbeat;
-    sleep_until(beat::next(heartbeat)).await;
+    sleep_until(ticker::next(heartbeat)).await;
     let mut answer = std::pin::pin!(handle.followed_since());
     if timeout(heartbeat, &mut answer).await.is_ok() {
         return;

@@ -20,12 +20,12 @@ use super::log_store::{Error, LogStore, contradict};
 use super::types::Entry;
 
 /// Hears of two entries for one term and sequence.
-pub type Told = Arc<dyn Fn([Signed<Head>; 2]) + Send + Sync>;
+pub type EquivocationCallback = Arc<dyn Fn([Signed<Head>; 2]) + Send + Sync>;
 
 /// The first of these entries of which the log has another by the same leader, with that one.
 pub(super) fn find(log: &LogStore, entries: &[Entry]) -> Result<Option<[Signed<Head>; 2]>, Error> {
     for entry in entries {
-        if let Some(both) = log.severed(entry) {
+        if let Some(both) = log.truncated_headers(entry) {
             return Ok(Some(both));
         }
         let Some(held) = log.held(entry.log_id.index)? else { continue };
@@ -54,8 +54,8 @@ mod tests {
     use openraft::CommittedLeaderId;
     use openraft::storage::RaftLogStorageExt as _;
 
-    use super::super::extent::Keep;
-    use super::super::tests::double::{fixed_clock, open};
+    use super::super::log_size::LogRetention;
+    use super::super::tests::mocks::{fixed_clock, open};
     use super::super::types::{LogId, Proposal};
     use super::*;
     use crate::ledger::State;
@@ -76,7 +76,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let db = open(&folder.path().join("log"), LogStore::COLUMNS).await;
         let (writer, _) = Writer::start(db.clone(), Store::Log, |_| {}).unwrap();
-        let mut log = LogStore::open(db, writer, fixed_clock(1), Keep::default()).unwrap();
+        let mut log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
         let blank = Entry { payload: EntryPayload::Blank, ..at(0, vec![]) };
         log.blocking_append([blank.clone(), at(1, entry(0, 10)), at(2, vec![7])]).await.unwrap();
 

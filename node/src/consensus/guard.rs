@@ -11,10 +11,10 @@
 //! - a snapshot does not go beyond its leader's term either;
 //! - no term and no index is beyond [`MAX_NUMBER`]: openraft counts on from what it is told, and would overflow;
 //! - a leader's message shows the grants of a majority for its term, and names no members but the view's
-//!   (`grants`);
+//!   (`vote_grants`);
 //! - no entry is stamped further ahead of this node's clock than the skew, and no candidate's clock is further away
 //!   from it ([`clocks`](super::clocks));
-//! - each entry of the ledger's is signed by the leader in whose term it stands (`grants`): nobody puts one down to another.
+//! - each entry of the ledger's is signed by the leader in whose term it stands (`vote_grants`): nobody puts one down to another.
 //!
 //! These rules need nothing but the message. Others need what this node knows:
 //!
@@ -22,21 +22,21 @@
 //!   all terms;
 //! - an answer claims no entry but one of those that were sent, and no other before the first of the log: openraft counts on
 //!   from what it claims, and would overflow;
-//! - who lacks an entry that it had confirmed is not counted on any more (`confirmed`);
+//! - who lacks an entry that it had confirmed is not counted on any more (`follower_acks`);
 //! - an answer that names a later term is believed if others bear it out, and one member alone ever more seldom; nor may a
-//!   member call elections one after the other (`pace`);
+//!   member call elections one after the other (`election_limits`);
 //! - a leader that `f + 1` members suspect is not followed in that term, and gets no vote for a while; a member that is convicted
 //!   is never followed (`suspicion`);
 //! - who leads, and has heard from a majority within its lease, is not voted away: openraft has only followers keep to the
 //!   lease, so that one call would depose any leader (test `a_call_deposes_no_leader`);
-//! - within the leader's lease nobody gets a vote but the successor that this leader has named (`transfer`);
+//! - within the leader's lease nobody gets a vote but the successor that this leader has named (`leader_transfer`);
 //! - nothing in the message contradicts the order of what is committed here: what stands before it is of no later
 //!   leader, and what stands behind it of no earlier one. openraft takes a commitment of a later term for a later one
 //!   whatever its index, and panics when it applies from there (test `a_false_leader_does_not_stop_raft`). What is
 //!   committed is read just before openraft gets the message, and no other message and no snapshot comes in between
 //!   (test `what_comes_before_a_snapshot_is_installed_is_compared_with_it`). Only what a node commits as leader could.
 //!
-//! Whoever breaks a rule as leader, which no honest leader does, is suspected (`doubts`).
+//! Whoever breaks a rule as leader, which no honest leader does, is suspected (`failure_detector`).
 //!
 //! Not here, but in the ledger: whether sequences are consecutive. Two honest leaders may stamp one sequence, and what
 //! an entry follows is known only when all before it are applied. An entry that breaks this gets into the log, and changes nothing.
@@ -49,7 +49,7 @@ use fairpost_proto::entry;
 use fairpost_proto::ids::{Span, Timestamp};
 use openraft::EntryPayload;
 
-use super::message::{Append, Appended, Elect, Elected, Install};
+use super::message::{AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest};
 use super::types::{LogId, Vote};
 
 /// The greatest term and index that is taken. No cluster gets there by counting.
@@ -129,15 +129,15 @@ pub(super) fn check_ahead(own: u64, found: u64) -> Result<(), Violation> {
 }
 
 /// Checks what a follower says to these entries.
-pub(super) fn check_appended(request: &Append, answer: &Appended) -> Result<(), Violation> {
+pub(super) fn check_appended(request: &AppendRequest, answer: &AppendResponse) -> Result<(), Violation> {
     match answer {
-        Appended::HigherVote(vote) => {
+        AppendResponse::HigherVote(vote) => {
             check_ahead(request.vote.leader_id.term, vote.leader_id.term)?;
             let (sent, found) = (request.vote.leader_id, vote.leader_id);
             let not_later = Violation::NotLater { sent: sent.to_string(), found: found.to_string() };
             if found > sent { Ok(()) } else { Err(not_later) }
         }
-        Appended::PartialSuccess(found) => {
+        AppendResponse::PartialSuccess(found) => {
             // That it comes before what was sent says nothing: an entry of an earlier leader does, whatever its index.
             if request.entries.iter().any(|entry| Some(entry.log_id) == *found) {
                 return Ok(());
@@ -146,19 +146,19 @@ pub(super) fn check_appended(request: &Append, answer: &Appended) -> Result<(), 
             let shown = |id: Option<LogId>| id.map_or("none".to_owned(), |id| id.to_string());
             Err(Violation::NotSent { sent: shown(sent), found: shown(*found) })
         }
-        Appended::Conflict if request.prev_log_id.is_none() => Err(Violation::BeforeFirst),
-        Appended::Success | Appended::Conflict => Ok(()),
+        AppendResponse::Conflict if request.prev_log_id.is_none() => Err(Violation::BeforeFirst),
+        AppendResponse::Success | AppendResponse::Conflict => Ok(()),
     }
 }
 
 /// Checks what a voter says to a candidate.
-pub(super) fn check_elected(request: &Elect, answer: &Elected) -> Result<(), Violation> {
+pub(super) fn check_elected(request: &ElectionRequest, answer: &ElectionResponse) -> Result<(), Violation> {
     check_numbers("the voter's last entry", answer.last_log_id.as_ref())?;
     check_ahead(request.vote.leader_id.term, answer.vote.leader_id.term)
 }
 
 /// Checks that no entry is stamped later than `latest`.
-pub(super) fn check_times(request: &Append, latest: Timestamp) -> Result<(), Violation> {
+pub(super) fn check_times(request: &AppendRequest, latest: Timestamp) -> Result<(), Violation> {
     for entry in &request.entries {
         // What is no entry of the ledger's has no time, and changes nothing.
         if let EntryPayload::Normal(proposal) = &entry.payload
@@ -172,7 +172,7 @@ pub(super) fn check_times(request: &Append, latest: Timestamp) -> Result<(), Vio
 }
 
 /// Checks entries, or a heartbeat, of a leader.
-pub(super) fn check_append(from: u64, request: &Append) -> Result<(), Violation> {
+pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Violation> {
     elected(from, &request.vote)?;
     check_numbers("the committed entry", request.leader_commit.as_ref())?;
     let mut last = request.prev_log_id;
@@ -190,7 +190,7 @@ pub(super) fn check_append(from: u64, request: &Append) -> Result<(), Violation>
 }
 
 /// Checks that entries, or a heartbeat, leave what is committed in its place.
-pub(super) fn check_history(committed: Option<&LogId>, request: &Append) -> Result<(), Violation> {
+pub(super) fn check_history(committed: Option<&LogId>, request: &AppendRequest) -> Result<(), Violation> {
     let entries = request.entries.iter().map(|entry| &entry.log_id);
     entries
         .chain(&request.prev_log_id)
@@ -199,7 +199,7 @@ pub(super) fn check_history(committed: Option<&LogId>, request: &Append) -> Resu
 }
 
 /// Checks that a snapshot leaves what is committed in its place.
-pub(super) fn check_replaced(committed: Option<&LogId>, request: &Install) -> Result<(), Violation> {
+pub(super) fn check_replaced(committed: Option<&LogId>, request: &InstallRequest) -> Result<(), Violation> {
     request.meta.last_log_id.iter().try_for_each(|id| in_order(committed, id))
 }
 
@@ -214,7 +214,7 @@ fn in_order(committed: Option<&LogId>, found: &LogId) -> Result<(), Violation> {
 }
 
 /// Checks a candidate's call.
-pub(super) fn check_vote(from: u64, request: &Elect) -> Result<(), Violation> {
+pub(super) fn check_vote(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
     sender(from, &request.vote)?;
     if request.vote.committed {
         return Err(Violation::AlreadyElected { term: request.vote.leader_id.term, found: from });
@@ -223,13 +223,13 @@ pub(super) fn check_vote(from: u64, request: &Elect) -> Result<(), Violation> {
 }
 
 /// Checks a leader's offer of its lead.
-pub(super) fn check_offer(from: u64, request: &Elect) -> Result<(), Violation> {
+pub(super) fn check_offer(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
     elected(from, &request.vote)?;
     check_term(&request.vote, None, request.last_log_id.as_ref())
 }
 
 /// Checks what a leader says of a snapshot.
-pub(super) fn check_install(from: u64, request: &Install) -> Result<(), Violation> {
+pub(super) fn check_install(from: u64, request: &InstallRequest) -> Result<(), Violation> {
     elected(from, &request.vote)?;
     let last = request.meta.last_log_id.as_ref();
     let membership = request.meta.last_membership.log_id();
@@ -282,7 +282,7 @@ pub(super) mod tests {
     use bytes::Bytes;
     use openraft::{CommittedLeaderId, EntryPayload};
 
-    use super::super::grants::tests::key;
+    use super::super::vote_grants::tests::key;
     use super::super::types::{Entry, Proposal, SnapshotMeta, StoredMembership};
     use super::*;
 
@@ -290,9 +290,9 @@ pub(super) mod tests {
         LogId::new(CommittedLeaderId::new(term, 2), index)
     }
 
-    fn append(previous: Option<LogId>, entries: &[LogId]) -> Append {
+    fn append(previous: Option<LogId>, entries: &[LogId]) -> AppendRequest {
         let entries = entries.iter().map(|log_id| Entry { log_id: *log_id, payload: EntryPayload::Blank });
-        Append {
+        AppendRequest {
             vote: Vote::new_committed(3, 2),
             prev_log_id: previous,
             entries: entries.collect(),
@@ -306,32 +306,32 @@ pub(super) mod tests {
         assert_eq!(check_append(2, &append(Some(log_id(1, 7)), &entries)), Ok(()));
         assert_eq!(check_append(2, &append(None, &[log_id(0, 0), log_id(1, 1)])), Ok(()));
         assert_eq!(check_append(2, &append(Some(log_id(3, 7)), &[])), Ok(()));
-        let elect = Elect { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 9)) };
+        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 9)) };
         assert_eq!(check_vote(2, &elect), Ok(()));
     }
 
     #[test]
     fn answers_claim_nothing_that_was_not_sent() {
         let sent = append(Some(log_id(1, 7)), &[log_id(3, 8)]);
-        let claim = |id| check_appended(&sent, &Appended::PartialSuccess(id));
+        let claim = |id| check_appended(&sent, &AppendResponse::PartialSuccess(id));
         assert_eq!(claim(Some(log_id(3, 8))), Ok(()));
         let earlier = [None, Some(log_id(1, 7)), Some(log_id(1, 8)), Some(log_id(0, u64::MAX))];
         for id in earlier.into_iter().chain([Some(log_id(3, 9))]) {
             assert!(matches!(claim(id), Err(Violation::NotSent { .. })), "{id:?}");
         }
-        assert_eq!(check_appended(&sent, &Appended::Conflict), Ok(()));
+        assert_eq!(check_appended(&sent, &AppendResponse::Conflict), Ok(()));
         let first = append(None, &[log_id(0, 0)]);
-        assert_eq!(check_appended(&first, &Appended::Conflict), Err(Violation::BeforeFirst));
+        assert_eq!(check_appended(&first, &AppendResponse::Conflict), Err(Violation::BeforeFirst));
         assert!(matches!(
-            check_appended(&append(None, &[]), &Appended::PartialSuccess(Some(log_id(1, 1)))),
+            check_appended(&append(None, &[]), &AppendResponse::PartialSuccess(Some(log_id(1, 1)))),
             Err(Violation::NotSent { .. })
         ));
-        let higher = |term| check_appended(&sent, &Appended::HigherVote(Vote::new(term, 1)));
+        let higher = |term| check_appended(&sent, &AppendResponse::HigherVote(Vote::new(term, 1)));
         assert_eq!(higher(3 + AHEAD), Ok(()));
         let (latest, found) = (3 + AHEAD, u64::MAX);
         assert_eq!(higher(found), Err(Violation::FarAhead { latest, found }));
-        let asked = Elect { vote: Vote::new(3, 2), last_log_id: None };
-        let voted = |term| Elected { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
+        let asked = ElectionRequest { vote: Vote::new(3, 2), last_log_id: None };
+        let voted = |term| ElectionResponse { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
         assert_eq!(check_elected(&asked, &voted(4)), Ok(()));
         assert_eq!(check_elected(&asked, &voted(found)), Err(Violation::FarAhead { latest, found }));
         assert_eq!(check_ahead(MAX_NUMBER, MAX_NUMBER), Ok(()));
@@ -383,19 +383,19 @@ pub(super) mod tests {
     fn nobody_speaks_for_another() {
         let refused = Err(Violation::NotTheSender { expected: 2, found: 1 });
         assert_eq!(check_append(1, &append(None, &[])), refused);
-        assert_eq!(check_vote(1, &Elect { vote: Vote::new(4, 2), last_log_id: None }), refused);
+        assert_eq!(check_vote(1, &ElectionRequest { vote: Vote::new(4, 2), last_log_id: None }), refused);
         let install =
-            Install { vote: Vote::new_committed(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
+            InstallRequest { vote: Vote::new_committed(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
         assert_eq!(check_install(1, &install), refused);
     }
 
     #[test]
     fn leaders_are_elected_and_candidates_are_not() {
-        let unelected = Append { vote: Vote::new(3, 2), ..append(None, &[]) };
+        let unelected = AppendRequest { vote: Vote::new(3, 2), ..append(None, &[]) };
         assert_eq!(check_append(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
-        let elected = Elect { vote: Vote::new_committed(3, 2), last_log_id: None };
+        let elected = ElectionRequest { vote: Vote::new_committed(3, 2), last_log_id: None };
         assert_eq!(check_vote(2, &elected), Err(Violation::AlreadyElected { term: 3, found: 2 }));
-        let unelected = Install { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
+        let unelected = InstallRequest { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
         assert_eq!(check_install(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
     }
 
@@ -415,26 +415,26 @@ pub(super) mod tests {
         assert_eq!(check_append(2, &end), refused(entry, u64::MAX));
         let beat = append(Some(log_id(1, MAX_NUMBER + 1)), &[]);
         assert_eq!(check_append(2, &beat), refused(entry, MAX_NUMBER + 1));
-        let commit = Append { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
+        let commit = AppendRequest { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
         assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
-        let term = Append { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
+        let term = AppendRequest { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
         assert_eq!(check_append(2, &term), refused("the term", u64::MAX));
-        let elect = |term, index| Elect { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
+        let elect = |term, index| ElectionRequest { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
         assert_eq!(check_vote(2, &elect(u64::MAX, 1)), refused("the term", u64::MAX));
         assert_eq!(check_vote(2, &elect(3, u64::MAX)), refused(entry, u64::MAX));
         assert_eq!(check_vote(2, &elect(MAX_NUMBER, MAX_NUMBER)), Ok(()));
         let meta = SnapshotMeta { last_log_id: Some(log_id(1, u64::MAX)), ..Default::default() };
-        let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
         assert_eq!(check_install(2, &install), refused(entry, u64::MAX));
-        let commit = Append { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
+        let commit = AppendRequest { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
         assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
         let last_membership = StoredMembership::new(Some(log_id(1, u64::MAX)), Default::default());
         let meta = SnapshotMeta { last_membership, ..Default::default() };
-        let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
         assert_eq!(check_install(2, &install), refused("the membership entry", u64::MAX));
         let asked = elect(3, 1);
         for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
-            let voted = Elected { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
+            let voted = ElectionResponse { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
             assert_eq!(check_elected(&asked, &voted), refused("the voter's last entry", u64::MAX));
         }
     }
@@ -449,11 +449,11 @@ pub(super) mod tests {
         }
         for id in [log_id(3, 7), log_id(3, 0), log_id(1, 7), log_id(1, 8)] {
             assert!(matches!(check(id), Err(Violation::Rewrites { .. })), "{id}");
-            let commit = Append { leader_commit: Some(id), ..append(None, &[]) };
+            let commit = AppendRequest { leader_commit: Some(id), ..append(None, &[]) };
             assert!(check_history(Some(&committed), &commit).is_err(), "{id}");
             assert!(check_history(Some(&committed), &append(None, &[id])).is_err(), "{id}");
             let meta = SnapshotMeta { last_log_id: Some(id), ..Default::default() };
-            let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+            let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
             assert!(check_replaced(Some(&committed), &install).is_err(), "{id}");
         }
     }
@@ -467,17 +467,17 @@ pub(super) mod tests {
         assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(1, 8)]))), Some(8));
         assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(4, 8)]))), Some(8));
         assert_eq!(wrong(check_append(2, &append(Some(log_id(4, 7)), &[]))), Some(7));
-        let elect = Elect { vote: Vote::new(4, 2), last_log_id: Some(log_id(5, 9)) };
+        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(5, 9)) };
         assert_eq!(wrong(check_vote(2, &elect)), Some(9));
         let last_membership = StoredMembership::new(Some(log_id(2, 3)), Default::default());
         let mut meta = SnapshotMeta { last_membership, ..Default::default() };
         meta.last_log_id = Some(log_id(1, 9));
         let vote = Vote::new_committed(3, 2);
         assert_eq!(
-            wrong(check_install(2, &Install { vote, meta: meta.clone(), shown: Bytes::new() })),
+            wrong(check_install(2, &InstallRequest { vote, meta: meta.clone(), shown: Bytes::new() })),
             Some(9)
         );
         meta.last_log_id = Some(log_id(4, 9));
-        assert_eq!(wrong(check_install(2, &Install { vote, meta, shown: Bytes::new() })), Some(9));
+        assert_eq!(wrong(check_install(2, &InstallRequest { vote, meta, shown: Bytes::new() })), Some(9));
     }
 }

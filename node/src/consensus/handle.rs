@@ -15,22 +15,22 @@ use tokio::sync::{MutexGuard, mpsc, watch};
 use tokio::time::timeout;
 use tracing::error;
 
-use super::backlog::Backlog;
+use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
-use super::clocks::{Clocks, Unfit};
+use super::clocks::{Clocks, UnfitToLead};
 use super::codec::{self, Encode};
-use super::doubts::Doubts;
-use super::equivocation::Told;
-use super::grants::Grants;
+use super::failure_detector::FailureDetector;
+use super::equivocation::EquivocationCallback;
+use super::vote_grants::VoteGrants;
 use super::guard::Violation;
 use super::log_store::{self, LogStore};
-use super::machine::{Accepted, Snapshots};
-use super::message::{self, Front};
+use super::machine::{SnapshotAccepted, Snapshots};
+use super::message::{self, MessageHeader};
 use super::metrics;
-use super::network::{Failures, Sending};
+use super::network::{PeerErrors, OutgoingSnapshots};
 use super::node::Options;
 use super::snapshot;
-use super::transfer::{Offer, Transfers};
+use super::leader_transfer::{TransferTransport, Transfers};
 use super::types::{Leader, LogId, Member, Proposal, TypeConfig, Vote};
 
 /// Why Raft did not do what was asked.
@@ -103,7 +103,7 @@ pub(super) struct Inner {
     pub(super) leader: watch::Receiver<Option<Leader>>,
     /// The last entry that this node had, while its machine has not come as far again.
     pub(super) lost: watch::Receiver<Option<LogId>>,
-    pub(super) sending: Sending,
+    pub(super) sending: OutgoingSnapshots,
     pub(super) backlog: Backlog,
     /// Held by the one snapshot that is being taken in.
     pub(super) taking: tokio::sync::Mutex<()>,
@@ -111,15 +111,15 @@ pub(super) struct Inner {
     /// Raft has it.
     pub(super) appending: tokio::sync::Mutex<()>,
     /// Whether the machine has accepted it, as long as it is being verified.
-    pub(super) accepted: Mutex<Weak<Accepted>>,
+    pub(super) accepted: Mutex<Weak<SnapshotAccepted>>,
     pub(super) clocks: Clocks,
-    pub(super) grants: Grants,
+    pub(super) grants: VoteGrants,
     /// Who hears of two entries for one term and sequence.
-    pub(super) told: OnceLock<Told>,
+    pub(super) told: OnceLock<EquivocationCallback>,
     /// Who is shown the entries of leaders.
     pub(super) shown: OnceLock<mpsc::Sender<Bytes>>,
-    pub(super) doubts: Doubts,
-    pub(super) failures: Failures,
+    pub(super) doubts: FailureDetector,
+    pub(super) failures: PeerErrors,
     pub(super) backoff: Mutex<Backoff>,
     /// The leader, and its term, that this node follows and hears no more, if so.
     pub(super) unheard: watch::Sender<Option<(u64, u64)>>,
@@ -130,7 +130,7 @@ pub(super) struct Inner {
     /// Held while the lead is handed over.
     pub(super) handing: tokio::sync::Mutex<()>,
     pub(super) transfers: Transfers,
-    pub(super) offer: Offer,
+    pub(super) offer: TransferTransport,
     /// Whether the leader's log contradicts what is committed here.
     pub(super) contradicted: watch::Sender<bool>,
 }
@@ -201,19 +201,19 @@ impl Handle {
 
     /// Why this node is not fit to stamp entries just now, if it is not: its clock, that too many members suspect it, or that it was
     /// rolled back. To be asked right before it does.
-    pub fn unfit(&self) -> Option<Unfit> {
+    pub fn unfit(&self) -> Option<UnfitToLead> {
         self.unfit_with(None)
     }
 
     /// The same, where its log ends with what is stamped so late.
-    pub(super) fn unfit_with(&self, last: Option<Timestamp>) -> Option<Unfit> {
+    pub(super) fn unfit_with(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
         let clock = self.0.clocks.unfit(last);
-        let resting = || self.is_resting().then_some(Unfit::Resting);
-        let suspected = || self.is_suspected().then_some(Unfit::Suspected);
+        let resting = || self.is_resting().then_some(UnfitToLead::Resting);
+        let suspected = || self.is_suspected().then_some(UnfitToLead::Suspected);
         clock
             .or_else(resting)
             .or_else(suspected)
-            .or_else(|| self.0.log.is_set_back().then_some(Unfit::SetBack))
+            .or_else(|| self.0.log.is_rolled_back().then_some(UnfitToLead::SetBack))
     }
 
     /// Has this node leave the lead to others for so long; none: until it is told otherwise. If it leads, it
@@ -222,7 +222,7 @@ impl Handle {
         self.0.resting.send_replace(Some(rest.map(|rest| Instant::now() + rest)));
     }
 
-    pub fn rest_no_more(&self) {
+    pub fn allow_leadership(&self) {
         self.0.resting.send_replace(None);
     }
 
@@ -353,7 +353,7 @@ impl Handle {
     }
 
     pub(super) fn answer(&self, answer: &impl Encode, shown: Bytes) -> Result<Bytes, Refusal> {
-        let front = Front { time: self.0.clocks.now(), shown };
+        let front = MessageHeader { time: self.0.clocks.now(), shown };
         Ok(front.before(&message::encode(answer)?)?)
     }
 
@@ -379,7 +379,7 @@ impl Handle {
     /// Why this node gives no vote in elections any more, if that is so.
     pub fn barred(&self) -> Option<String> {
         let reason = "its log was set back, or lost, and with it votes that it gave in elections: it gives none any more";
-        self.0.log.is_set_back().then(|| reason.to_owned())
+        self.0.log.is_rolled_back().then(|| reason.to_owned())
     }
 
     pub(super) fn raft(&self) -> &Raft<TypeConfig> {

@@ -2,16 +2,16 @@
 //!
 //! # Specification
 //!
-//! The database `log` has three columns. `entries`: the index, 64 bits big-endian, to {milliseconds since 1970
+//! The database `log` has three columns. `append_entries`: the index, 64 bits big-endian, to {milliseconds since 1970
 //! at which this node appended the entry, 64 bits big-endian; the entry}. `meta`: `vote`, `committed`,
-//! `purged`, `grants`: what shows that this node was elected, and, while a lost ledger is awaited, `lost`: the last entry that this node had. Where the log came about
+//! `purged`, `vote_grants`: what shows that this node was elected, and, while a lost ledger is awaited, `lost`: the last entry that this node had. Where the log came about
 //! anew after another was lost there is `forgotten`. Where it was cut or purged beyond its end, as for a snapshot, `had` is the last entry before
 //! that. Entries and values are laid out as in [`codec`](super::codec).
 //!
-//! In an era that members have begun ([`era`](super::era)) `meta` has its start, as `era`; and, until the node starts again for it, as `next era`.
+//! In an era that members have begun ([`reset`](super::reset_numbering)) `meta` has its start, as `reset`; and, until the node starts again for it, as `next era`.
 //!
 //! A node that goes back to an earlier entry ([`crate::recovery::fork`]) has its plan in `meta`, as `back`, and moves what it cuts off to the
-//! column `cut`.
+//! column `truncation`.
 //!
 //! The time at which this node first saw an entry is written with it, because after a restart nobody could
 //! tell it any more; the witness asks for it ([`LogStore::first_seen`]).
@@ -29,8 +29,8 @@
 //! - The log has no hole, and an entry that cannot be read as what was written is an error, which stops the
 //!   node ([`LogStore::entries`]; test `a_damaged_or_missing_entry_is_an_error`).
 
-mod cut;
-mod era;
+mod truncation;
+mod reset;
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
@@ -45,12 +45,12 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
-pub(super) use self::cut::contradict;
+pub(super) use self::truncation::contradict;
 use super::codec::{self, Encode, Reader};
-use super::extent::{Extent, Keep};
-use super::grants::Held;
+use super::log_size::{LogSize, LogRetention};
+use super::vote_grants::TermGrants;
 use super::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote};
-use crate::store::{self, Column, Database, Durability, Handle, Ops, Order};
+use crate::store::{self, Column, Database, Durability, Handle, WriteOps, Order};
 
 const ENTRIES: Column = Column::unfiltered("entries");
 /// Heads of entries that were cut off, by index and digest.
@@ -102,10 +102,10 @@ pub struct LogStore {
     db: Database,
     writer: Handle,
     clock: Clock,
-    extent: Arc<Mutex<Extent>>,
+    extent: Arc<Mutex<LogSize>>,
     /// Up to where entries are committed; it is written with the next ones.
     committed: Arc<Mutex<Option<LogId>>>,
-    severed: Arc<RwLock<cut::Severed>>,
+    severed: Arc<RwLock<truncation::TruncatedHeaders>>,
     set_back: Arc<watch::Sender<bool>>,
 }
 
@@ -123,8 +123,8 @@ impl LogStore {
     /// # Errors
     ///
     /// If the log cannot be read.
-    pub fn open(db: Database, writer: Handle, clock: Clock, keep: Keep) -> Result<Self, Error> {
-        let mut extent = Extent::new(keep);
+    pub fn open(db: Database, writer: Handle, clock: Clock, keep: LogRetention) -> Result<Self, Error> {
+        let mut extent = LogSize::new(keep);
         for stored in db.range(ENTRIES, &[], None, Order::Ascending)? {
             let (key, value) = stored?;
             let bytes = value.len() as u64;
@@ -132,13 +132,13 @@ impl LogStore {
             extent.add(index, bytes, seen(index, value)?);
         }
         let (severed, extent) =
-            (Arc::new(RwLock::new(cut::Severed::read(&db)?)), Arc::new(Mutex::new(extent)));
+            (Arc::new(RwLock::new(truncation::TruncatedHeaders::read(&db)?)), Arc::new(Mutex::new(extent)));
         let (committed, set_back) = (Arc::default(), Arc::default());
         let log = Self { db, writer, clock, extent, committed, severed, set_back };
         let committed = log.meta(COMMITTED)?;
         *log.committed.lock() = committed;
         if log.db.get(META, FORGOTTEN)?.is_some() {
-            log.set_back();
+            log.mark_rolled_back();
         }
         Ok(log)
     }
@@ -162,28 +162,28 @@ impl LogStore {
         if !self.is_new()? {
             return Ok(());
         }
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, VOTE, Vote::default().encode().map_err(|source| damaged(VOTE, source))?);
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// This log is new, and the node had another, which is lost: as [`Self::set_back`], and it stays so, synced, when there is a vote here
+    /// This log is new, and the node had another, which is lost: as [`Self::mark_rolled_back`], and it stays so, synced, when there is a vote here
     /// again.
     ///
     /// # Errors
     ///
     /// If the disk fails.
     pub async fn forget(&self) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, FORGOTTEN, vec![1]);
         self.writer.write(ops, Durability::Synced).await?;
-        self.set_back();
+        self.mark_rolled_back();
         Ok(())
     }
 
     /// This log is an old copy of itself, or another's: it may have forgotten votes that this node gave in elections, and entries that it
     /// confirmed. From now on the node gives no vote and does not stand; it may follow. Whoever knows it keeps it.
-    pub fn set_back(&self) {
+    pub fn mark_rolled_back(&self) {
         if self.set_back.send_if_modified(|set_back| !std::mem::replace(set_back, true)) {
             warn!(
                 "this server's Raft log was rolled back or lost: it neither votes nor runs in elections"
@@ -191,12 +191,12 @@ impl LogStore {
         }
     }
 
-    pub fn is_set_back(&self) -> bool {
+    pub fn is_rolled_back(&self) -> bool {
         *self.set_back.borrow()
     }
 
     /// Tells when that comes to be so.
-    pub(super) fn watch_set_back(&self) -> watch::Receiver<bool> {
+    pub(super) fn watch_rollback(&self) -> watch::Receiver<bool> {
         self.set_back.subscribe()
     }
 
@@ -240,7 +240,7 @@ impl LogStore {
     pub(super) async fn settle(&self, applied: Option<LogId>) -> Result<Option<LogId>, Error> {
         let (purged, lost): (Option<LogId>, Option<LogId>) = (self.meta(PURGED)?, self.meta(LOST)?);
         let last = self.last()?;
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         if purged > applied {
             let had: Option<LogId> = self.meta(HAD)?;
             let lost = if last.is_none() && had.is_some() && had <= applied {
@@ -260,7 +260,7 @@ impl LogStore {
             };
             self.writer.write(ops, Durability::Synced).await?;
             *self.committed.lock() = None;
-            *self.extent.lock() = Extent::new(self.keep());
+            *self.extent.lock() = LogSize::new(self.keep());
             return Ok(lost);
         }
         if lost.is_some() && applied >= lost {
@@ -272,26 +272,26 @@ impl LogStore {
 
     /// The machine has come as far as this node's log was, or further.
     pub(super) async fn found(&self) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.delete(META, LOST);
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
     /// What shows that this node was elected, if it was.
-    pub(super) fn grants(&self) -> Result<Option<Held>, Error> {
+    pub(super) fn grants(&self) -> Result<Option<TermGrants>, Error> {
         self.meta(GRANTS)
     }
 
     /// Has what shows that this node was elected written, synced, and does not wait for that: openraft gives each vote little time. The vote that
     /// makes this node leader is written behind it.
-    pub(super) async fn put_grants(&self, held: &Held) -> Result<(), Error> {
-        let mut ops = Ops::new();
+    pub(super) async fn put_grants(&self, held: &TermGrants) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
         ops.put(META, GRANTS, held.encode().map_err(|source| damaged(GRANTS, source))?);
         // A write that fails stops the node.
         Ok(self.writer.write_then(ops, Durability::Synced, |_| {}).await?)
     }
 
-    pub(super) fn keep(&self) -> Keep {
+    pub(super) fn keep(&self) -> LogRetention {
         self.extent.lock().keep()
     }
 
@@ -344,7 +344,7 @@ impl LogStore {
     }
 
     /// Gives the space of entries up to this one back, which are purged. It blocks.
-    pub(super) fn give_back(&self, last: u64) {
+    pub(super) fn reclaim_space(&self, last: u64) {
         if let Err(error) = self.db.reclaim(ENTRIES, &last.to_be_bytes()) {
             warn!(%error, "failed to reclaim the disk space of purged log entries");
         }
@@ -399,7 +399,7 @@ fn damaged(place: impl ToString, source: codec::Error) -> Error {
     Error::Damaged { place: place.to_string(), source }
 }
 
-fn put_committed(ops: &mut Ops, committed: Option<LogId>) -> Result<(), Error> {
+fn put_committed(ops: &mut WriteOps, committed: Option<LogId>) -> Result<(), Error> {
     match committed {
         Some(id) => ops.put(META, COMMITTED, id.encode().map_err(|source| damaged(COMMITTED, source))?),
         None => ops.delete(META, COMMITTED),
@@ -481,7 +481,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let fail = |error: AnyError| StorageIOError::write_vote(error);
         let value = vote.encode().map_err(|error| fail(AnyError::new(&error)))?;
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, VOTE, value);
         let written = self.writer.write(ops, Durability::Synced).await;
         Ok(written.map_err(|error| fail(AnyError::new(&error)))?)
@@ -508,7 +508,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let fail = |error: AnyError| StorageIOError::write_logs(error);
         let seen = (self.clock)();
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for entry in entries {
             let mut value = BytesMut::new();
             value.put_u64(seen.millis());
@@ -532,7 +532,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate(&mut self, from: LogId) -> Result<(), StorageError> {
         let fail = |error: AnyError| StorageIOError::write_logs(error);
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         // What goes for a snapshot's sake may have been confirmed, and the log is purged next.
         if let Some(had) = self.last().map_err(reading)? {
             ops.put(META, HAD, had.encode().map_err(|error| fail(AnyError::new(&error)))?);
@@ -545,7 +545,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, to: LogId) -> Result<(), StorageError> {
         let fail = |error: AnyError| StorageIOError::write_logs(error);
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         let after = to.index.saturating_add(1).to_be_bytes();
         ops.delete_range(ENTRIES, [], after).delete_range(CUT, [], after);
         let purged: Option<LogId> = self.meta(PURGED).map_err(reading)?;
@@ -562,7 +562,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         written.map_err(|error| fail(AnyError::new(&error)))?;
         let log = self.clone();
         // Raft does not wait for it.
-        tokio::task::spawn_blocking(move || log.give_back(to.index));
+        tokio::task::spawn_blocking(move || log.reclaim_space(to.index));
         Ok(())
     }
 }

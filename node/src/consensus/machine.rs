@@ -25,20 +25,20 @@ impl Error {
 
 /// One entry that a majority has stored: it will be applied by every node, in this place.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommittedEntry {
     /// Its place in the log.
     pub index: u64,
     /// What the leader proposed; none for an entry that Raft made for itself.
     pub proposal: Option<Bytes>,
-    /// To be stored with the entry's effects, as [`Applied::position`].
+    /// To be stored with the entry's effects, as [`AppliedPosition::position`].
     pub position: Bytes,
-    /// If there is one, to be stored with the entry's effects as [`Applied::membership`].
+    /// If there is one, to be stored with the entry's effects as [`AppliedPosition::membership`].
     pub membership: Option<Bytes>,
 }
 
 /// How far the machine has come. Opaque bytes, which the machine stores and hands back unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Applied {
+pub struct AppliedPosition {
     /// The position of the last entry that was applied, if any was.
     pub position: Option<Bytes>,
     /// The last membership that was applied, if any was.
@@ -46,45 +46,45 @@ pub struct Applied {
 }
 
 /// Takes the records of a snapshot, in their order.
-pub type Sink<'a> = dyn FnMut(&[u8]) -> Result<(), Error> + 'a;
+pub type RecordSink<'a> = dyn FnMut(&[u8]) -> Result<(), Error> + 'a;
 
 /// Where the records of a snapshot are read from, once or more, by whoever sends it.
-pub trait Source: Send + Sync {
+pub trait SnapshotSource: Send + Sync {
     /// Hands all records to `sink`, in their order, but for those that the receiver says to have ([`Snapshots::held`]). It blocks, and goes on
     /// for as long as the sink takes them: nothing in it grows with the number of records.
     ///
     /// # Errors
     ///
     /// If the state cannot be read, or what `sink` returned.
-    fn read(&self, held: &[u8], sink: &mut Sink<'_>) -> Result<(), Error>;
+    fn read(&self, held: &[u8], sink: &mut RecordSink<'_>) -> Result<(), Error>;
 }
 
 /// The state after one entry, not read yet: what it takes to read it later.
 #[derive(Clone)]
 pub struct Snapshot {
     /// How far the machine had come then.
-    pub applied: Applied,
+    pub applied: AppliedPosition,
     /// Gives the records.
-    pub source: Arc<dyn Source>,
+    pub source: Arc<dyn SnapshotSource>,
 }
 
 /// The records of a snapshot on their way in, in their order. Whoever sends them may lie.
 pub struct Records {
     records: mpsc::Receiver<Option<Bytes>>,
-    accepted: Arc<Accepted>,
+    accepted: Arc<SnapshotAccepted>,
 }
 
 /// Tells of a snapshot that the machine has accepted whether it still lacks what is in it.
-pub(super) type Accepted = OnceLock<Box<dyn Fn() -> bool + Send + Sync>>;
+pub(super) type SnapshotAccepted = OnceLock<Box<dyn Fn() -> bool + Send + Sync>>;
 
 /// The other end of [`Records`]: each record, and none once the end has come and the checksum was right.
-pub(crate) type Feed = mpsc::Sender<Option<Bytes>>;
+pub(crate) type RecordSender = mpsc::Sender<Option<Bytes>>;
 
 /// How many records may wait to be verified.
 const WAITING: usize = 64;
 
 impl Records {
-    pub(crate) fn channel() -> (Feed, Self) {
+    pub(crate) fn channel() -> (RecordSender, Self) {
         let (sender, records) = mpsc::channel(WAITING);
         (sender, Self { records, accepted: Arc::default() })
     }
@@ -97,7 +97,7 @@ impl Records {
     }
 
     /// What was said of it, from then on.
-    pub(super) fn accepted(&self) -> Arc<Accepted> {
+    pub(super) fn accepted(&self) -> Arc<SnapshotAccepted> {
         Arc::clone(&self.accepted)
     }
 
@@ -125,7 +125,7 @@ fn broke_off() -> Error {
 }
 
 /// A snapshot that was verified and lies ready, synced. Dropped, it is gone.
-pub trait Staged: Send + Sync {
+pub trait StagedSnapshot: Send + Sync {
     /// Checks that it does not contradict what the machine has applied meanwhile.
     ///
     /// # Errors
@@ -148,14 +148,14 @@ pub trait Snapshots: Send + Sync + 'static {
 
     /// Verifies a snapshot that claims to have come as far as `applied`, and lays it ready beside the state, which it
     /// does not touch.
-    fn stage(&self, applied: Applied, records: Records) -> BoxFuture<'_, Result<Box<dyn Staged>, Error>>;
+    fn stage(&self, applied: AppliedPosition, records: Records) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, Error>>;
 }
 
 /// The replicated machine that the log drives.
 ///
 /// # Relies on
 ///
-/// Calls of [`apply`](Machine::apply) and [`Staged::install`] come one after the other. When a node
+/// Calls of [`apply`](Machine::apply) and [`StagedSnapshot::install`] come one after the other. When a node
 /// starts, entries that were applied but lost with an unsynced write are applied once more, before
 /// [`start`](super::start) returns.
 pub trait Machine: Snapshots {
@@ -168,14 +168,14 @@ pub trait Machine: Snapshots {
     ///
     /// An entry that is wrong is no error, its outcome says so. An error is a machine that cannot store: the
     /// node stops.
-    fn apply(&self, entries: Vec<Committed>) -> impl Future<Output = Result<Vec<Bytes>, Error>> + Send;
+    fn apply(&self, entries: Vec<CommittedEntry>) -> impl Future<Output = Result<Vec<Bytes>, Error>> + Send;
 
     /// How far the machine has come, as stored.
     ///
     /// # Errors
     ///
     /// If that cannot be read.
-    fn applied(&self) -> Result<Applied, Error>;
+    fn applied(&self) -> Result<AppliedPosition, Error>;
 
     /// The state as it is now, or was after an earlier entry of which the machine can convince others better, to be read later, while
     /// entries go on being applied. It costs next to nothing. It is never of before the last one; and whoever takes it gets what comes behind

@@ -24,7 +24,7 @@ use openraft::raft::{
 };
 
 use super::codec::{Encode, Error, Reader, put_text};
-pub use super::grants::write_list as write_grants;
+pub use super::vote_grants::write_list as write_grants;
 use super::types::SnapshotMeta;
 pub use super::types::{Entry, LogId, Membership, TypeConfig, Vote};
 pub use openraft::{CommittedLeaderId, EntryPayload};
@@ -43,18 +43,18 @@ const CONFLICT: u8 = 2;
 const HIGHER: u8 = 3;
 
 /// Entries of a leader, or a heartbeat.
-pub type Append = AppendEntriesRequest<TypeConfig>;
+pub type AppendRequest = AppendEntriesRequest<TypeConfig>;
 /// What a follower says to that.
-pub type Appended = AppendEntriesResponse<u64>;
+pub type AppendResponse = AppendEntriesResponse<u64>;
 /// A candidate's call.
-pub type Elect = VoteRequest<u64>;
+pub type ElectionRequest = VoteRequest<u64>;
 /// What a voter says to that.
-pub type Elected = VoteResponse<u64>;
-pub(super) type Installed = SnapshotResponse<u64>;
+pub type ElectionResponse = VoteResponse<u64>;
+pub(super) type InstallResponse = SnapshotResponse<u64>;
 
 /// What comes before a snapshot's bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Install {
+pub(super) struct InstallRequest {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
     /// What shows that the vote was granted.
@@ -75,14 +75,14 @@ pub fn encode(message: &impl Encode) -> Result<Bytes, Error> {
 
 /// What stands in front of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Front {
+pub struct MessageHeader {
     /// The sender's clock.
     pub time: Timestamp,
     /// What the sender shows.
     pub shown: Bytes,
 }
 
-impl Front {
+impl MessageHeader {
     /// The message behind this.
     ///
     /// # Errors
@@ -138,7 +138,7 @@ pub fn decode<T: Encode>(bytes: Bytes) -> Result<T, Error> {
     T::decode(from.rest()).map_err(|error| error.after(1))
 }
 
-impl Encode for Append {
+impl Encode for AppendRequest {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         self.vote.write(to)?;
         self.prev_log_id.write(to)?;
@@ -174,7 +174,7 @@ impl Encode for Append {
     }
 }
 
-impl Encode for Appended {
+impl Encode for AppendResponse {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         match self {
             Self::Success => to.put_u8(STORED),
@@ -202,7 +202,7 @@ impl Encode for Appended {
     }
 }
 
-impl Encode for Elect {
+impl Encode for ElectionRequest {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         self.vote.write(to)?;
         self.last_log_id.write(to)
@@ -213,7 +213,7 @@ impl Encode for Elect {
     }
 }
 
-impl Encode for Elected {
+impl Encode for ElectionResponse {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         self.vote.write(to)?;
         to.put_u8(self.vote_granted.into());
@@ -225,7 +225,7 @@ impl Encode for Elected {
     }
 }
 
-impl Encode for Install {
+impl Encode for InstallRequest {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         self.vote.write(to)?;
         self.meta.last_log_id.write(to)?;
@@ -244,7 +244,7 @@ impl Encode for Install {
     }
 }
 
-impl Encode for Installed {
+impl Encode for InstallResponse {
     fn write(&self, to: &mut BytesMut) -> Result<(), Error> {
         self.vote.write(to)
     }
@@ -267,16 +267,16 @@ mod tests {
         LogId::new(CommittedLeaderId::new(3, 2), index)
     }
 
-    fn append(entries: Vec<Entry>) -> Append {
+    fn append(entries: Vec<Entry>) -> AppendRequest {
         let vote = Vote::new_committed(3, 2);
-        Append { vote, prev_log_id: Some(log_id(8)), entries, leader_commit: Some(log_id(7)) }
+        AppendRequest { vote, prev_log_id: Some(log_id(8)), entries, leader_commit: Some(log_id(7)) }
     }
 
     proptest! {
         #[test]
         fn entries_travel_unchanged(entries in prop::collection::vec(entries(), 0..5)) {
             let sent = append(entries);
-            let received: Append = decode(encode(&sent).unwrap()).unwrap();
+            let received: AppendRequest = decode(encode(&sent).unwrap()).unwrap();
             prop_assert_eq!(received.vote, sent.vote);
             prop_assert_eq!(received.prev_log_id, sent.prev_log_id);
             prop_assert_eq!(received.leader_commit, sent.leader_commit);
@@ -288,31 +288,31 @@ mod tests {
     fn answers_travel_unchanged() {
         let vote = Vote::new(4, 1);
         for sent in [
-            Appended::Success,
-            Appended::PartialSuccess(Some(log_id(5))),
-            Appended::Conflict,
-            Appended::HigherVote(vote),
+            AppendResponse::Success,
+            AppendResponse::PartialSuccess(Some(log_id(5))),
+            AppendResponse::Conflict,
+            AppendResponse::HigherVote(vote),
         ] {
-            assert_eq!(decode::<Appended>(encode(&sent).unwrap()), Ok(sent));
+            assert_eq!(decode::<AppendResponse>(encode(&sent).unwrap()), Ok(sent));
         }
-        let sent = Elected { vote, vote_granted: true, last_log_id: Some(log_id(5)) };
-        assert_eq!(decode::<Elected>(encode(&sent).unwrap()), Ok(sent));
-        let sent = Elect { vote, last_log_id: None };
-        assert_eq!(decode::<Elect>(encode(&sent).unwrap()), Ok(sent));
+        let sent = ElectionResponse { vote, vote_granted: true, last_log_id: Some(log_id(5)) };
+        assert_eq!(decode::<ElectionResponse>(encode(&sent).unwrap()), Ok(sent));
+        let sent = ElectionRequest { vote, last_log_id: None };
+        assert_eq!(decode::<ElectionRequest>(encode(&sent).unwrap()), Ok(sent));
         let meta =
             SnapshotMeta { snapshot_id: "one".into(), last_log_id: Some(log_id(5)), ..Default::default() };
-        let sent = Install { vote, meta, shown: Bytes::from_static(b"grants") };
-        assert_eq!(decode::<Install>(encode(&sent).unwrap()), Ok(sent));
+        let sent = InstallRequest { vote, meta, shown: Bytes::from_static(b"grants") };
+        assert_eq!(decode::<InstallRequest>(encode(&sent).unwrap()), Ok(sent));
     }
 
     #[test]
     fn what_stands_in_front_is_found_again() {
-        let front = Front { time: Timestamp::from_millis(7).unwrap(), shown: Bytes::from_static(b"grants") };
+        let front = MessageHeader { time: Timestamp::from_millis(7).unwrap(), shown: Bytes::from_static(b"grants") };
         let message = Bytes::from_static(b"message");
         let whole = front.before(&message).unwrap();
-        assert_eq!(Front::split(whole.clone()), Ok((front, message)));
+        assert_eq!(MessageHeader::split(whole.clone()), Ok((front, message)));
         for end in 0..FRONT_BYTES + 6 {
-            let cut = Front::split(whole.slice(..end)).map_err(Error::problem);
+            let cut = MessageHeader::split(whole.slice(..end)).map_err(Error::problem);
             assert!(matches!(cut, Err(Error::Short { .. })), "{end}: {cut:?}");
         }
     }
@@ -321,15 +321,15 @@ mod tests {
     fn another_version_and_too_many_entries_are_refused() {
         let mut bytes = encode(&append(Vec::new())).unwrap().to_vec();
         bytes[0] = 2;
-        let refused = decode::<Append>(bytes.clone().into()).err().map(Error::problem);
+        let refused = decode::<AppendRequest>(bytes.clone().into()).err().map(Error::problem);
         assert_eq!(refused, Some(Error::Version { expected: 1, found: 2 }));
         bytes[0] = 1;
         let count = bytes.len() - 4;
         bytes[count..].copy_from_slice(&u32::MAX.to_be_bytes());
-        let refused = decode::<Append>(bytes.clone().into()).err().map(Error::problem);
+        let refused = decode::<AppendRequest>(bytes.clone().into()).err().map(Error::problem);
         assert_eq!(refused, Some(Error::TooMany { expected: 65_536, found: u32::MAX.into() }));
         bytes[count..].copy_from_slice(&60_000_u32.to_be_bytes());
-        let refused = decode::<Append>(bytes.into()).err().map(Error::problem);
+        let refused = decode::<AppendRequest>(bytes.into()).err().map(Error::problem);
         assert_eq!(refused, Some(Error::Short { expected: 60_000 * 29, found: 0 }), "before any allocation");
     }
 }

@@ -83,7 +83,7 @@ impl Handle {
         gauge!("fairpost_clock_wrong").set(if self.is_clock_wrong() { 1.0 } else { 0.0 });
         let factor = self.inner().backoff.lock().factor(std::time::Instant::now());
         gauge!("fairpost_election_timeout_seconds").set(self.options().election_max * factor);
-        gauge!("fairpost_progress_timeout_seconds").set(self.patience());
+        gauge!("fairpost_progress_timeout_seconds").set(self.progress_timeout());
         for (member, name) in others {
             let ahead = self.inner().clocks.ahead(member).map_or(f64::NAN, |ahead| ahead as f64 / 1000.0);
             gauge!("fairpost_clock_offset_seconds", "member" => name.to_owned()).set(ahead);

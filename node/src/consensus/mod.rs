@@ -26,28 +26,28 @@
 //! - A peer's message never makes this node panic, and never puts a hole in its log (tests in `message` and
 //!   [`guard`]).
 
-mod backlog;
+mod apply_backlog;
 mod backoff;
 pub mod clocks;
 mod codec;
-mod confirmed;
-mod doubts;
+mod follower_acks;
+mod failure_detector;
 mod elections;
-mod entries;
+mod append_entries;
 mod equivocation;
-pub mod era;
-mod extent;
-mod grants;
+pub mod reset_numbering;
+mod log_size;
+mod vote_grants;
 pub mod guard;
 mod handle;
-mod intake;
+mod snapshot_receiver;
 mod log_store;
 pub mod machine;
 pub mod message;
 pub mod metrics;
 mod network;
 mod node;
-mod pace;
+mod election_limits;
 pub mod purge;
 mod runtime;
 pub mod sequencer;
@@ -56,7 +56,7 @@ mod state_machine;
 mod status;
 mod step_down;
 mod suspicion;
-mod transfer;
+mod leader_transfer;
 pub mod transport;
 mod types;
 
@@ -69,15 +69,15 @@ pub const LOG: &str = "info,openraft=warn,openraft::core::raft_core=off,openraft
 mod tests;
 
 pub use codec::Error as CodecError;
-pub use doubts::MAX_SUSPICIONS;
-pub use equivocation::Told;
-pub use extent::Keep;
-pub use grants::Electorate;
+pub use failure_detector::MAX_SUSPICIONS;
+pub use equivocation::EquivocationCallback;
+pub use log_size::LogRetention;
+pub use vote_grants::Electorate;
 pub use handle::{Error, Handle, Refusal};
 pub use log_store::{Clock, Error as LogError, LogStore};
 pub use network::CHUNK_BYTES;
 pub use node::{Options, start};
 pub use snapshot::Error as SnapshotError;
-pub use status::{Compared, Position, Status};
-pub use transfer::Declined;
+pub use status::{LogComparison, Position, Status};
+pub use leader_transfer::TransferDeclined;
 pub use types::{Leader, Member, Proposal};

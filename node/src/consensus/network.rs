@@ -28,14 +28,14 @@ use tokio::time::timeout;
 
 use super::clocks::Clocks;
 use super::codec::{self, Encode};
-use super::confirmed::Confirmed;
-use super::doubts::Doubts;
-use super::grants::Grants;
+use super::follower_acks::FollowerAcks;
+use super::failure_detector::FailureDetector;
+use super::vote_grants::VoteGrants;
 use super::guard::{self, Violation};
-use super::message::{self, Append, Appended, Elect, Elected, Front, Install, Installed};
+use super::message::{self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, InstallRequest, InstallResponse};
 use super::metrics;
 use super::snapshot::{self, SnapshotData};
-use super::transfer::{Offer, Transfers};
+use super::leader_transfer::{TransferTransport, Transfers};
 use super::transport::{Error, Transport};
 use super::types::{LogId, Member, TypeConfig, Vote};
 
@@ -78,30 +78,30 @@ async fn stalled(mut progress: watch::Receiver<u32>) {
 pub(super) struct Network<T> {
     transport: T,
     pause: Duration,
-    sending: Sending,
-    known: Known,
+    sending: OutgoingSnapshots,
+    known: PeerState,
 }
 
 /// What this node knows of the others.
 #[derive(Clone)]
-pub(super) struct Known {
+pub(super) struct PeerState {
     pub(super) clocks: Clocks,
-    pub(super) grants: Grants,
-    pub(super) doubts: Doubts,
-    pub(super) failures: Failures,
+    pub(super) grants: VoteGrants,
+    pub(super) doubts: FailureDetector,
+    pub(super) failures: PeerErrors,
     pub(super) transfers: Transfers,
-    pub(super) confirmed: Confirmed,
+    pub(super) confirmed: FollowerAcks,
     /// Whether this node gives no sign of life as leader, so that another is elected.
     pub(super) silent: Arc<AtomicBool>,
 }
 
 /// Why a member gave no answer to the last message, by member.
-pub(super) type Failures = Arc<Mutex<BTreeMap<u64, String>>>;
+pub(super) type PeerErrors = Arc<Mutex<BTreeMap<u64, String>>>;
 
 /// The snapshots that are being sent, and who has taken one: what comes behind them stays in the log, so that their receivers can go on from
 /// there ([`purge`](super::purge)).
 #[derive(Clone, Default)]
-pub(super) struct Sending {
+pub(super) struct OutgoingSnapshots {
     /// How many bytes of each were taken.
     under_way: Arc<Mutex<Vec<Arc<AtomicU64>>>>,
     /// How many bytes the last one had, by member.
@@ -110,11 +110,11 @@ pub(super) struct Sending {
 
 /// Held as long as a snapshot is being sent.
 struct Sent {
-    all: Sending,
+    all: OutgoingSnapshots,
     taken: Arc<AtomicU64>,
 }
 
-impl Sending {
+impl OutgoingSnapshots {
     fn one(&self) -> Sent {
         let taken = Arc::default();
         self.under_way.lock().push(Arc::clone(&taken));
@@ -148,14 +148,14 @@ impl Drop for Sent {
 
 impl<T> Network<T> {
     /// Over this transport; a member that gives no answer is left alone for `pause`.
-    pub(super) const fn new(transport: T, pause: Duration, sending: Sending, known: Known) -> Self {
+    pub(super) const fn new(transport: T, pause: Duration, sending: OutgoingSnapshots, known: PeerState) -> Self {
         Self { transport, pause, sending, known }
     }
 }
 
 impl<T: Transport> Network<T> {
     /// Carries offers of the lead.
-    pub(super) fn offer(&self) -> Offer {
+    pub(super) fn offer(&self) -> TransferTransport {
         let (transport, grants) = (self.transport.clone(), self.known.grants.clone());
         Arc::new(move |to, message| {
             let (transport, member) = (transport.clone(), grants.member(to));
@@ -224,7 +224,7 @@ impl<T: Transport> Connection<T> {
     /// them. Heartbeats are not cancelled either: a follower that was frozen would find none when it runs again.
     async fn send(
         &mut self,
-        request: &Append,
+        request: &AppendRequest,
         last: Option<LogId>,
     ) -> Result<(Result<Bytes, Error>, Instant, Option<LogId>), Failure> {
         let (vote, before, commit) = (request.vote, request.prev_log_id, request.leader_commit);
@@ -253,12 +253,12 @@ impl<T: Transport> Connection<T> {
     }
 
     /// Whether this member would vote so, and its term, as far as it tells. One that does not know the question would, until it is called.
-    pub(super) async fn would_vote(&self, request: &Elect) -> (bool, u64) {
+    pub(super) async fn would_vote(&self, request: &ElectionRequest) -> (bool, u64) {
         let Ok(message) = self.write(request, Bytes::new()) else { return (false, 0) };
         let asked = Instant::now();
         match self.network.transport.pre_vote(self.to, &self.member, message).await {
             Err(Error::Unsupported) => (true, 0),
-            answer => match self.read::<Elected>(answer, asked) {
+            answer => match self.read::<ElectionResponse>(answer, asked) {
                 Ok((answer, _)) => (answer.vote_granted, answer.vote.leader_id.term),
                 Err(_) => (false, 0),
             },
@@ -270,7 +270,7 @@ impl<T: Transport> Connection<T> {
         if self.network.known.silent.load(Ordering::Relaxed) {
             return Ok(std::future::ready(()).boxed());
         }
-        let beat = Append { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        let beat = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
         let sent = timeout(BEAT, self.carry(self.write(&beat, self.shown(&vote)?)?));
         Ok(sent.map(drop).boxed())
     }
@@ -291,7 +291,7 @@ impl<T: Transport> Connection<T> {
 impl<T> Connection<T> {
     fn write(&self, message: &impl Encode, shown: Bytes) -> Result<Bytes, Failure> {
         let message = message::encode(message).map_err(|error| garbled(&error))?;
-        let front = Front { time: self.network.known.clocks.now(), shown };
+        let front = MessageHeader { time: self.network.known.clocks.now(), shown };
         front.before(&message).map_err(|error| garbled(&error))
     }
 
@@ -303,7 +303,7 @@ impl<T> Connection<T> {
             failed(&error)
         })?;
         failures.lock().remove(&self.to);
-        let (front, answer) = Front::split(answer).map_err(|error| garbled(&error))?;
+        let (front, answer) = MessageHeader::split(answer).map_err(|error| garbled(&error))?;
         self.network.known.clocks.heard(self.to, front.time, Some(asked));
         Ok((message::decode(answer).map_err(|error| garbled(&error))?, front.shown))
     }
@@ -312,7 +312,7 @@ impl<T> Connection<T> {
     /// member had not answered.
     fn later(&self, vote: &Vote) -> Result<Vote, Violation> {
         let sends = self.network.sending.taken().is_some();
-        self.network.known.doubts.believe(self.to, vote, sends)
+        self.network.known.doubts.accept_term(self.to, vote, sends)
     }
 
     /// What shows that this node was elected with this vote.
@@ -323,7 +323,7 @@ impl<T> Connection<T> {
 }
 
 impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
-    async fn append_entries(&mut self, request: Append, _: RPCOption) -> Result<Appended, Failure> {
+    async fn append_entries(&mut self, request: AppendRequest, _: RPCOption) -> Result<AppendResponse, Failure> {
         // The log was purged between openraft's choice of entries and its reading them: it must choose again.
         if let Some(first) = request.entries.first()
             && first.log_id.index != request.prev_log_id.map_or(0, |before| before.index.saturating_add(1))
@@ -338,9 +338,9 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let last = request.entries.last().map(|entry| entry.log_id);
         let (answer, asked, sent) = self.send(&request, last).await?;
         let (mut answer, _) = self.read(answer, asked)?;
-        if matches!(answer, Appended::Success) && sent < last {
+        if matches!(answer, AppendResponse::Success) && sent < last {
             // The log has grown since they were sent: openraft goes on from there.
-            answer = Appended::PartialSuccess(sent);
+            answer = AppendResponse::PartialSuccess(sent);
         }
         // Only a heartbeat waits for no disk.
         if request.entries.is_empty() {
@@ -351,20 +351,20 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         // Another member's answer may have ended this term meanwhile.
         confirmed.check_term(vote).map_err(|violation| broken(&violation))?;
         match (&answer, request.prev_log_id) {
-            (Appended::HigherVote(vote), _) => {
-                answer = Appended::HigherVote(self.later(vote).map_err(|violation| broken(&violation))?);
+            (AppendResponse::HigherVote(vote), _) => {
+                answer = AppendResponse::HigherVote(self.later(vote).map_err(|violation| broken(&violation))?);
             }
-            (Appended::Success, before) => confirmed.add(self.to, vote, last.or(before)),
-            (Appended::PartialSuccess(last), _) => confirmed.add(self.to, vote, *last),
-            (Appended::Conflict, Some(lacks)) => {
+            (AppendResponse::Success, before) => confirmed.add(self.to, vote, last.or(before)),
+            (AppendResponse::PartialSuccess(last), _) => confirmed.add(self.to, vote, *last),
+            (AppendResponse::Conflict, Some(lacks)) => {
                 confirmed.check(self.to, vote, lacks).map_err(|violation| broken(&violation))?;
             }
-            (Appended::Conflict, None) => {}
+            (AppendResponse::Conflict, None) => {}
         }
         Ok(answer)
     }
 
-    async fn vote(&mut self, request: Elect, _: RPCOption) -> Result<Elected, Failure> {
+    async fn vote(&mut self, request: ElectionRequest, _: RPCOption) -> Result<ElectionResponse, Failure> {
         let (transport, grants) = (&self.network.transport, &self.network.known.grants);
         let (transfers, term) = (&self.network.known.transfers, request.vote.leader_id.term);
         let call = async |message| {
@@ -377,13 +377,13 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         if let Err(Error::Refused(_)) = answer {
             // Perhaps only because it is not this node's turn there: then others' grants help.
             let borne_out =
-                timeout(VOTE, grants.borne_out(term)).await.map_err(|late| Unreachable::new(&late))?;
+                timeout(VOTE, grants.corroborated_grants(term)).await.map_err(|late| Unreachable::new(&late))?;
             let borne_out = borne_out.map_err(|violation| broken(&violation))?;
             let message = self.write(&request, transfers.shown(term, borne_out))?;
             asked = Instant::now();
             answer = call(message).await;
         }
-        let (mut answer, shown): (Elected, _) = self.read(answer, asked)?;
+        let (mut answer, shown): (ElectionResponse, _) = self.read(answer, asked)?;
         guard::check_elected(&request, &answer).map_err(|violation| broken(&violation))?;
         if answer.vote_granted {
             // Without a grant it is no vote.
@@ -403,11 +403,11 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         snapshot: Snapshot<TypeConfig>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<Installed, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<InstallResponse, StreamingError<TypeConfig, Fatal<u64>>> {
         let shown = self.network.known.grants.shown(vote.leader_id.node_id, vote.leader_id.term);
         let shown = shown.map_err(|violation| NetworkError::new(&violation))?;
         let last = snapshot.meta.last_log_id;
-        let head = message::encode(&Install { vote, meta: snapshot.meta, shown });
+        let head = message::encode(&InstallRequest { vote, meta: snapshot.meta, shown });
         let head = head.map_err(|error| NetworkError::new(&error))?;
         let SnapshotData::Made(source) = *snapshot.snapshot else {
             let foreign = Error::Refused("only a snapshot of this server's own state machine can be sent".into());
@@ -436,12 +436,12 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
             never = self.keep_following(vote) => match never {},
             answer = sent => answer.map_err(|error| Unreachable::new(&error))?,
         };
-        let answer: Installed = message::decode(answer).map_err(|error| Unreachable::new(&error))?;
+        let answer: InstallResponse = message::decode(answer).map_err(|error| Unreachable::new(&error))?;
         let (own, found) = (vote.leader_id.term, answer.vote.leader_id.term);
         guard::check_ahead(own, found).map_err(|violation| Unreachable::new(&violation))?;
         if answer.vote.leader_id > vote.leader_id {
             let later = self.later(&answer.vote).map_err(|violation| Unreachable::new(&violation))?;
-            return Ok(Installed::new(later));
+            return Ok(InstallResponse::new(later));
         }
         sending.arrived(self.to);
         self.network.known.confirmed.add(self.to, vote, last);

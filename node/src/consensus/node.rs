@@ -8,18 +8,18 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use super::backlog::Backlog;
+use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
-use super::clocks::{Agreement, Clocks};
-use super::confirmed::Confirmed;
-use super::doubts::Doubts;
-use super::grants::{Electorate, Grants};
+use super::clocks::{SkewPolicy, Clocks};
+use super::follower_acks::FollowerAcks;
+use super::failure_detector::FailureDetector;
+use super::vote_grants::{Electorate, VoteGrants};
 use super::handle::{self, Error, Handle};
 use super::log_store::LogStore;
 use super::machine::{Machine, Snapshots};
-use super::network::{self, Failures, Network, Sending};
+use super::network::{self, PeerErrors, Network, OutgoingSnapshots};
 use super::state_machine::{self, StateMachine};
-use super::transfer::Transfers;
+use super::leader_transfer::Transfers;
 use super::transport::Transport;
 use super::types::LogId;
 use super::{elections, step_down};
@@ -42,7 +42,7 @@ pub struct Options {
     /// How long a proposal may wait for its outcome.
     pub proposal_timeout: Duration,
     /// How far members' clocks may differ, and how many must agree with a leader's.
-    pub agreement: Agreement,
+    pub agreement: SkewPolicy,
 }
 
 impl Options {
@@ -56,7 +56,7 @@ impl Options {
             batch_entries: 64,
             proposal_bytes: 4 << 20,
             proposal_timeout: Duration::from_secs(10),
-            agreement: Agreement::NONE,
+            agreement: SkewPolicy::NONE,
         }
     }
 
@@ -107,18 +107,18 @@ pub async fn start<M: Machine, T: Transport>(
     let (applied, _) =
         machine.applied().and_then(state_machine::position).map_err(|error| fatal(error.to_string()))?;
     let lost = log.settle(applied).await.map_err(|error| fatal(error.to_string()))?;
-    let sending = Sending::default();
+    let sending = OutgoingSnapshots::default();
     let clocks = Clocks::new(log.clock(), options.agreement);
-    let doubts = Doubts::new(options.id, electorate.clone(), options.election_min, options.election_max);
-    let grants = Grants::new(electorate.clone(), log.clone()).map_err(|error| fatal(error.to_string()))?;
-    let failures = Failures::default();
-    let known = network::Known {
+    let doubts = FailureDetector::new(options.id, electorate.clone(), options.election_min, options.election_max);
+    let grants = VoteGrants::new(electorate.clone(), log.clone()).map_err(|error| fatal(error.to_string()))?;
+    let failures = PeerErrors::default();
+    let known = network::PeerState {
         clocks: clocks.clone(),
         grants: grants.clone(),
         doubts: doubts.clone(),
         failures: Arc::clone(&failures),
         transfers: Transfers::new(electorate.faulty()),
-        confirmed: Confirmed::new(electorate.members().len()),
+        confirmed: FollowerAcks::new(electorate.members().len()),
         silent: Arc::default(),
     };
     let (silent, transfers) = (Arc::clone(&known.silent), known.transfers.clone());

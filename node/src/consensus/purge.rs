@@ -5,11 +5,11 @@
 //!
 //! # Specification
 //!
-//! The log is purged when it has more bytes than it keeps, or entries older than it keeps ([`Keep`](super::Keep)); but
+//! The log is purged when it has more bytes than it keeps, or entries older than it keeps ([`LogRetention`](super::LogRetention)); but
 //! never beyond
 //!
 //! - what was applied, and is synced in the machine: a snapshot stands for it;
-//! - what somebody on this node still needs of it ([`Needed`]);
+//! - what somebody on this node still needs of it ([`LogReaders`]);
 //! - a snapshot that is being sent: its receiver goes on from the entry behind it;
 //! - what comes behind a snapshot that has arrived, until its receiver lacks nothing that would go, or gets no further for a while (`STILL`):
 //!   else it would need another (`what_comes_while_a_snapshot_is_sent_stays_until_its_receiver_has_it`).
@@ -32,7 +32,7 @@ use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
 use super::{Handle, metrics};
-use crate::host::beat;
+use crate::host::ticker;
 
 /// How often it is looked whether there is too much log.
 const EVERY: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ const STILL: Duration = Duration::from_secs(120);
 const RAFT_STEP_TIME: Duration = Duration::from_secs(60);
 
 /// Who else reads the log on this node.
-pub trait Needed: Send + Sync + 'static {
+pub trait LogReaders: Send + Sync + 'static {
     /// The first entry, by index, that is still needed.
     ///
     /// # Errors
@@ -56,7 +56,7 @@ pub trait Needed: Send + Sync + 'static {
 
 pub struct Options {
     pub consensus: Handle,
-    pub needed: Arc<dyn Needed>,
+    pub needed: Arc<dyn LogReaders>,
 }
 
 pub struct Service {
@@ -106,7 +106,7 @@ impl Service {
         // A crash may have come between the last purge and the removal of its files.
         let log = self.options.consensus.inner().log.clone();
         if let Some(last) = log.first_kept().ok().and_then(|first| first.checked_sub(1)) {
-            tokio::task::spawn_blocking(move || log.give_back(last));
+            tokio::task::spawn_blocking(move || log.reclaim_space(last));
         }
         loop {
             match self.look().await {
@@ -118,7 +118,7 @@ impl Service {
             tokio::select! {
                 // A sender that is gone is a node that stops.
                 _ = stop.wait_for(|stop| *stop) => return,
-                () = sleep_until(beat::next(EVERY)) => {}
+                () = sleep_until(ticker::next(EVERY)) => {}
             }
         }
     }

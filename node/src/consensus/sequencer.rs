@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! Commands wait while an entry is in flight, and what has come meanwhile goes out as the next one: one sync, one
-//! round trip, one vote per node for the whole batch. Where it is more than fits, turns go round among the members that handed it in (`turns`). Each entry gets the sequence after the ledger's last, the digest of
+//! round trip, one vote per node for the whole batch. Where it is more than fits, turns go round among the members that handed it in (`fair_queue`). Each entry gets the sequence after the ledger's last, the digest of
 //! its head, and this node's clock (never before the last entry's time), and is signed by this node's identity key.
 //!
 //! After an entry of several commands, so under load, the next one waits until that one is certified as well, at most
@@ -20,7 +20,7 @@
 //! rest of the term; and after a start nothing is stamped before all that this node had in its log is applied, or gone. So nothing
 //! is stamped either that would not get into the ledger: no commands at all, or too many bytes of them.
 
-mod turns;
+mod fair_queue;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,12 +36,12 @@ use prost::Message as _;
 use tokio::sync::{Mutex, MutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, debug_span};
-pub use turns::Room;
-use turns::{Call, Rooms, Turns};
+pub use fair_queue::QueuePermit;
+use fair_queue::{QueuedCall, MemberQuotas, FairQueue};
 
 use super::{Handle as Raft, metrics};
 use crate::host::clock;
-use crate::host::spans::TARGET;
+use crate::host::trace_spans::TARGET;
 use crate::store::Ledger;
 
 /// The longest pause after an entry in which the next one gathers.
@@ -79,16 +79,16 @@ pub struct Options {
 #[derive(Clone)]
 pub struct Handle {
     raft: Raft,
-    rooms: Rooms,
+    rooms: MemberQuotas,
     /// Bounded by the rooms.
-    queue: mpsc::UnboundedSender<Call>,
+    queue: mpsc::UnboundedSender<QueuedCall>,
     ordering: Arc<Mutex<()>>,
 }
 
 pub struct Service {
     options: Options,
-    queue: mpsc::UnboundedReceiver<Call>,
-    waiting: Turns,
+    queue: mpsc::UnboundedReceiver<QueuedCall>,
+    waiting: FairQueue,
     stamps: Stamps,
     /// Held while an entry is under way.
     ordering: Arc<Mutex<()>>,
@@ -115,11 +115,11 @@ const APPLY_TIME: Duration = Duration::from_secs(1);
 impl Service {
     pub fn new(options: Options) -> (Self, Handle) {
         let (sender, queue) = mpsc::unbounded_channel();
-        let rooms = Rooms::new(options.view.members().len());
+        let rooms = MemberQuotas::new(options.view.members().len());
         let ordering = Arc::default();
         let handle =
             Handle { raft: options.raft.clone(), rooms, queue: sender, ordering: Arc::clone(&ordering) };
-        (Self { options, queue, waiting: Turns::default(), stamps: Stamps::default(), ordering }, handle)
+        (Self { options, queue, waiting: FairQueue::default(), stamps: Stamps::default(), ordering }, handle)
     }
 
     pub async fn run(mut self) {
@@ -152,17 +152,17 @@ impl Service {
     }
 
     /// Answers the calls that nobody would vote for any more, and gives the others.
-    fn of_this_epoch(&self, mut calls: Vec<Call>) -> Vec<Call> {
+    fn of_this_epoch(&self, mut calls: Vec<QueuedCall>) -> Vec<QueuedCall> {
         let tenure = self.options.ledger.tenure();
         let is_late =
-            |command: &Command| matches!(command, Command::Party(demand) if tenure.turns_away(&demand.nro));
+            |command: &Command| matches!(command, Command::Party(demand) if tenure.rejects(&demand.nro));
         for late in calls.extract_if(.., |call| call.commands.iter().any(is_late)) {
             let _ = late.answer.send(Err(Error::NextEpoch));
         }
         calls
     }
 
-    async fn order(&mut self, calls: Vec<Call>) {
+    async fn order(&mut self, calls: Vec<QueuedCall>) {
         metrics::batch(calls.len());
         let batch: Vec<Command> = calls.iter().flat_map(|call| call.commands.iter().cloned()).collect();
         // Each of those who wait is shown the entry, and it ends for all of them at once.
@@ -253,12 +253,12 @@ impl Handle {
     }
 
     /// Room for these commands, which a member has handed in: to be taken before more is done with them.
-    pub fn room(&self, member: u16, commands: &[Command]) -> Result<Room, Error> {
+    pub fn room(&self, member: u16, commands: &[Command]) -> Result<QueuePermit, Error> {
         self.rooms.take(member, commands)
     }
 
     /// Has the commands ordered and decided that this room was taken for; gives what became of each.
-    pub async fn order_in(&self, room: Room, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
+    pub async fn order_in(&self, room: QueuePermit, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
@@ -267,7 +267,7 @@ impl Handle {
             return Err(Error::NotLeader { leader });
         }
         let (answer, receiver) = oneshot::channel();
-        let call = Call { room, commands, span: Span::current(), answer };
+        let call = QueuedCall { room, commands, span: Span::current(), answer };
         self.queue.send(call).map_err(|_| Error::Stopped)?;
         receiver.await.map_err(|_| Error::Stopped)?
     }

@@ -9,7 +9,7 @@
 //! records 64, SHA-256 of all bytes before the digest}. It travels in chunks of at most [`CHUNK_BYTES`], which are cut
 //! without regard to records.
 //!
-//! A snapshot here is *logical*: it says up to where the state goes ([`Source`]), and its records are read when it is
+//! A snapshot here is *logical*: it says up to where the state goes ([`SnapshotSource`]), and its records are read when it is
 //! sent. The checksum finds damage, not lies: what the records say is verified by the machine that takes them in.
 //!
 //! # Guarantees
@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 use tracing::{debug, warn};
 
 use super::codec::{self, Reader};
-use super::machine::{self, Source, Staged};
+use super::machine::{self, SnapshotSource, StagedSnapshot};
 use super::network::CHUNK_BYTES;
 
 /// The largest record that is made or taken.
@@ -82,9 +82,9 @@ pub enum SnapshotData {
     #[default]
     Nothing,
     /// Of this node's own machine.
-    Made(Arc<dyn Source>),
+    Made(Arc<dyn SnapshotSource>),
     /// Came from another node, was verified, and lies ready.
-    Staged(Box<dyn Staged>),
+    Staged(Box<dyn StagedSnapshot>),
 }
 
 impl fmt::Debug for SnapshotData {
@@ -98,7 +98,7 @@ impl fmt::Debug for SnapshotData {
 }
 
 /// The bytes of a snapshot for somebody who holds this of it, in chunks. If the source fails, they end without an end, which no receiver takes.
-pub(super) fn chunks(source: Arc<dyn Source>, held: Bytes) -> BoxStream<'static, Bytes> {
+pub(super) fn chunks(source: Arc<dyn SnapshotSource>, held: Bytes) -> BoxStream<'static, Bytes> {
     let (sender, receiver) = mpsc::channel(WAITING);
     let read = move || {
         let mut packer = Packer::new(|chunk| sender.blocking_send(chunk).map_err(|_| gone()));
@@ -174,7 +174,7 @@ impl<F: FnMut(Bytes) -> Result<(), machine::Error>> Packer<F> {
 
 /// What stands in a snapshot.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Piece {
+pub(super) enum SnapshotItem {
     Record(Bytes),
     /// The end: all that came before was right.
     End,
@@ -197,7 +197,7 @@ impl Unpacker {
     }
 
     /// The next piece; none if more must come first.
-    pub(super) fn next(&mut self) -> Result<Option<Piece>, Error> {
+    pub(super) fn next(&mut self) -> Result<Option<SnapshotItem>, Error> {
         let (at, part) = (self.at, self.part());
         self.piece().map_err(|problem| located(at, part, problem))
     }
@@ -207,7 +207,7 @@ impl Unpacker {
         self.records.saturating_add(1)
     }
 
-    fn piece(&mut self) -> Result<Option<Piece>, Error> {
+    fn piece(&mut self) -> Result<Option<SnapshotItem>, Error> {
         let Some(kind) = self.bytes.first().copied() else { return Ok(None) };
         if self.ended {
             return Err(codec::Error::Trailing { found: self.bytes.len() }.into());
@@ -231,7 +231,7 @@ impl Unpacker {
         Err(located(self.at, self.part(), problem.into()))
     }
 
-    fn record(&mut self) -> Result<Option<Piece>, Error> {
+    fn record(&mut self) -> Result<Option<SnapshotItem>, Error> {
         let Some((head, rest)) = self.bytes.split_at_checked(RECORD_HEAD) else { return Ok(None) };
         let mut reader = Reader::new(Bytes::copy_from_slice(head));
         reader.u8()?;
@@ -247,10 +247,10 @@ impl Unpacker {
         self.at = self.at.saturating_add(record.len() as u64);
         record.advance(RECORD_HEAD);
         self.records = self.records.saturating_add(1);
-        Ok(Some(Piece::Record(record.freeze())))
+        Ok(Some(SnapshotItem::Record(record.freeze())))
     }
 
-    fn end(&mut self) -> Result<Option<Piece>, Error> {
+    fn end(&mut self) -> Result<Option<SnapshotItem>, Error> {
         const BEFORE: usize = 1 + COUNT_BYTES;
         if self.bytes.len() < BEFORE + DIGEST_BYTES {
             return Ok(None);
@@ -270,7 +270,7 @@ impl Unpacker {
             return Err(Error::Checksum { expected: hex::encode(digest), found: hex::encode(found) });
         }
         self.ended = true;
-        Ok(Some(Piece::End))
+        Ok(Some(SnapshotItem::End))
     }
 }
 
@@ -308,8 +308,8 @@ pub(super) mod tests {
             unpacker.push(part);
             while let Some(piece) = unpacker.next()? {
                 match piece {
-                    Piece::Record(record) => take(record),
-                    Piece::End => ended = true,
+                    SnapshotItem::Record(record) => take(record),
+                    SnapshotItem::End => ended = true,
                 }
             }
         }

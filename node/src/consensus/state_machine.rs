@@ -8,7 +8,7 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
 
 use super::codec::{self, Encode};
-use super::machine::{self, Applied, Committed, Machine, Records, Source, Staged};
+use super::machine::{self, AppliedPosition, CommittedEntry, Machine, Records, SnapshotSource, StagedSnapshot};
 use super::snapshot::SnapshotData;
 use super::types::{
     Entry, LogId, Outcome, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig,
@@ -47,7 +47,7 @@ impl<M: Machine> StateMachine<M> {
     }
 }
 
-impl Applied {
+impl AppliedPosition {
     /// Index of the last entry that was applied; 0 if none was.
     ///
     /// # Errors
@@ -60,14 +60,14 @@ impl Applied {
 
 pub(super) type Position = (Option<LogId>, StoredMembership);
 
-pub(super) fn position(applied: Applied) -> Result<Position, machine::Error> {
+pub(super) fn position(applied: AppliedPosition) -> Result<Position, machine::Error> {
     let damaged = |source| machine::Error::new("reading the ledger's applied position", source);
     let position = applied.position.map(LogId::decode).transpose().map_err(damaged)?;
     let membership = applied.membership.map(StoredMembership::decode).transpose().map_err(damaged)?;
     Ok((position, membership.unwrap_or_default()))
 }
 
-fn committed(entry: Entry) -> Result<Committed, machine::Error> {
+fn committed(entry: Entry) -> Result<CommittedEntry, machine::Error> {
     let unfit = |source| machine::Error::new("storing a position", source);
     let log_id = entry.log_id;
     let (proposal, membership) = match entry.payload {
@@ -78,7 +78,7 @@ fn committed(entry: Entry) -> Result<Committed, machine::Error> {
         }
     };
     let position = log_id.encode().map_err(unfit)?;
-    Ok(Committed { index: log_id.index, proposal, position, membership })
+    Ok(CommittedEntry { index: log_id.index, proposal, position, membership })
 }
 
 fn reading(error: &machine::Error) -> StorageError {
@@ -98,7 +98,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
         I::IntoIter: OptionalSend,
     {
         let fail = |error: AnyError| StorageIOError::write_state_machine(error);
-        let entries: Vec<Committed> = entries
+        let entries: Vec<CommittedEntry> = entries
             .into_iter()
             .map(committed)
             .collect::<Result<_, _>>()
@@ -153,8 +153,8 @@ impl<M: Machine> StateMachine<M> {
     async fn stage(
         &self,
         meta: &SnapshotMeta,
-        source: Arc<dyn Source>,
-    ) -> Result<Box<dyn Staged>, machine::Error> {
+        source: Arc<dyn SnapshotSource>,
+    ) -> Result<Box<dyn StagedSnapshot>, machine::Error> {
         let applied = applied(meta).map_err(|error| machine::Error::new("storing a position", error))?;
         let (feed, records) = Records::channel();
         let read = move || {
@@ -173,8 +173,8 @@ impl<M: Machine> StateMachine<M> {
 }
 
 /// How far a machine has come that has this snapshot.
-pub(super) fn applied(meta: &SnapshotMeta) -> Result<Applied, codec::Error> {
-    Ok(Applied {
+pub(super) fn applied(meta: &SnapshotMeta) -> Result<AppliedPosition, codec::Error> {
+    Ok(AppliedPosition {
         position: meta.last_log_id.map(|id| id.encode()).transpose()?,
         membership: Some(meta.last_membership.encode()?),
     })

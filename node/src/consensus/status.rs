@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::codec::Encode as _;
 use super::types::LogId;
-use super::{Handle, LogStore, era};
+use super::{Handle, LogStore, reset_numbering};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
@@ -41,7 +41,7 @@ pub struct Position {
 
 /// How another's log that ends at a position stands to the one here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Compared {
+pub struct LogComparison {
     /// Whether the log is committed here up to that position.
     pub committed: bool,
     /// Whether the other can't get any more what it lacks: something else is in its place there, or before it.
@@ -56,11 +56,11 @@ impl Position {
 
     /// Compares the logs, where the other lacks what is applied here from the index `lacking` on, if anything. It blocks: of an entry with
     /// megabytes all is read.
-    pub fn compare(&self, lacking: Option<u64>) -> Compared {
+    pub fn compare(&self, lacking: Option<u64>) -> LogComparison {
         let held = self.log.id(self.end.index);
         let held = held.inspect_err(|error| warn!(%error, "failed to read the Raft log")).ok();
         let committed = self.committed.filter(|committed| self.end.index <= committed.index);
-        Compared {
+        LogComparison {
             committed: match (held, committed) {
                 (Some(Some(held)), Some(_)) => held == self.end,
                 // What is purged nobody goes on from.
@@ -88,18 +88,18 @@ impl Handle {
                 ServerState::Learner => "learner",
                 ServerState::Shutdown => "shutdown",
             },
-            term: era::within(metrics.current_term),
-            era: u32::try_from(era::of(metrics.current_term)).unwrap_or(u32::MAX),
+            term: reset_numbering::within(metrics.current_term),
+            era: u32::try_from(reset_numbering::of(metrics.current_term)).unwrap_or(u32::MAX),
             leader: metrics.current_leader.filter(|leader| silent != Some((*leader, metrics.current_term))),
-            last_log_index: era::within(metrics.last_log_index.unwrap_or_default()),
-            applied_index: metrics.last_applied.map_or(0, |applied| era::within(applied.index)),
-            purged_index: metrics.purged.map_or(0, |purged| era::within(purged.index)),
+            last_log_index: reset_numbering::within(metrics.last_log_index.unwrap_or_default()),
+            applied_index: metrics.last_applied.map_or(0, |applied| reset_numbering::within(applied.index)),
+            purged_index: metrics.purged.map_or(0, |purged| reset_numbering::within(purged.index)),
         }
     }
 
     /// Whether this node leads, as it thinks, and no majority has answered it for longer than an election takes: the others follow
     /// another by now, or will soon.
-    pub fn leads_nobody(&self) -> bool {
+    pub fn leads_without_quorum(&self) -> bool {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow();
         let most = self.options().election_max.as_millis();

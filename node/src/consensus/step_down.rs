@@ -1,7 +1,7 @@
 //! Has a leader whose clock is wrong, that too many suspect, that was rolled back, or that an operator wants to rest, make room for
 //! another.
 //!
-//! One that is to rest hands the lead over ([`transfer`](super::transfer)). Where that fails, and for all other reasons, it sends no heartbeat: so
+//! One that is to rest hands the lead over ([`leader_transfer`](super::leader_transfer)). Where that fails, and for all other reasons, it sends no heartbeat: so
 //! it is replaced as one that died, and follows the next one as soon as it hears from it.
 
 use std::sync::atomic::Ordering;
@@ -11,23 +11,23 @@ use fairpost_proto::ids::Timestamp;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
-use super::clocks::Unfit;
+use super::clocks::UnfitToLead;
 use super::handle::Handle;
-use crate::host::beat;
+use crate::host::ticker;
 
 /// How often it is looked while another leads.
 const REST: Duration = Duration::from_secs(1);
 
 /// Watches until Raft stops.
 pub(super) async fn watch(handle: Handle) {
-    let (mut leader, mut set_back) = (handle.watch_leader(), handle.log().watch_set_back());
+    let (mut leader, mut set_back) = (handle.watch_leader(), handle.log().watch_rollback());
     let mut resting = handle.inner().resting.subscribe();
-    let mut tail = Tail::default();
+    let mut tail = UnappliedTail::default();
     let mut held = false;
     loop {
         let follows = follows(&handle);
         let mut unfit = if follows { None } else { handle.unfit_with(tail.latest(&handle)) };
-        if !held && unfit == Some(Unfit::Resting) && handle.hand_over().await.is_ok() {
+        if !held && unfit == Some(UnfitToLead::Resting) && handle.hand_over().await.is_ok() {
             unfit = None;
         }
         if unfit.is_some() != held {
@@ -43,7 +43,7 @@ pub(super) async fn watch(handle: Handle) {
             changed = leader.changed() => if changed.is_err() { return },
             Ok(()) = set_back.changed() => {}
             Ok(()) = resting.changed() => {}
-            () = sleep_until(beat::next(if follows { REST } else { handle.options().election_min / 2 })) => {}
+            () = sleep_until(ticker::next(if follows { REST } else { handle.options().election_min / 2 })) => {}
         }
     }
 }
@@ -55,12 +55,12 @@ fn follows(handle: &Handle) -> bool {
 
 /// The end of the log that is not applied yet, read once.
 #[derive(Default)]
-pub(super) struct Tail {
+pub(super) struct UnappliedTail {
     read: Option<(u64, Option<u64>, Option<u64>)>,
     latest: Option<Timestamp>,
 }
 
-impl Tail {
+impl UnappliedTail {
     /// The latest time in it.
     pub(super) fn latest(&mut self, handle: &Handle) -> Option<Timestamp> {
         let (now, applied) = {

@@ -49,7 +49,7 @@ const DROPPED: usize = 8;
 
 /// Why a member is not to lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Doubt {
+pub(super) enum BanReason {
     /// It was convicted of misconduct.
     Convicted,
     /// So many members suspect it in this term.
@@ -58,7 +58,7 @@ pub(super) enum Doubt {
     Dropped { left: Duration },
 }
 
-struct Held {
+struct StoredSuspicion {
     suspect: u64,
     term: u64,
     bytes: Bytes,
@@ -76,7 +76,7 @@ pub(super) struct Suspicions {
     faulty: usize,
     /// The longest time after which an election is called: a leader's lease.
     election: Duration,
-    held: BTreeMap<u64, Held>,
+    held: BTreeMap<u64, StoredSuspicion>,
     calls: BTreeMap<u64, (u64, Instant)>,
     /// By term and leader.
     dropped: BTreeSet<(u64, u64)>,
@@ -119,7 +119,7 @@ impl Suspicions {
         if by == suspect || self.convicted.contains(&by) || !later {
             return false;
         }
-        self.held.insert(by, Held { suspect, term, bytes });
+        self.held.insert(by, StoredSuspicion { suspect, term, bytes });
         true
     }
 
@@ -148,13 +148,13 @@ impl Suspicions {
         term: u64,
         with_calls: bool,
         now: Instant,
-    ) -> Result<(), Doubt> {
+    ) -> Result<(), BanReason> {
         if self.convicted.contains(&leader) {
-            return Err(Doubt::Convicted);
+            return Err(BanReason::Convicted);
         }
         let found = self.against(leader, term, with_calls, now);
         if self.dropped.contains(&(term, leader)) {
-            return Err(Doubt::Suspected { found });
+            return Err(BanReason::Suspected { found });
         }
         if found <= self.faulty {
             self.led = Some(now);
@@ -167,7 +167,7 @@ impl Suspicions {
                 self.dropped.pop_first();
             }
         }
-        Err(Doubt::Suspected { found })
+        Err(BanReason::Suspected { found })
     }
 
     /// Whether the leader of this term would be refused. Changes nothing.
@@ -178,9 +178,9 @@ impl Suspicions {
     }
 
     /// Whether this member may be voted for.
-    pub(super) fn check_candidate(&self, candidate: u64, now: Instant) -> Result<(), Doubt> {
+    pub(super) fn check_candidate(&self, candidate: u64, now: Instant) -> Result<(), BanReason> {
         if self.convicted.contains(&candidate) {
-            return Err(Doubt::Convicted);
+            return Err(BanReason::Convicted);
         }
         if self.led.is_some_and(|led| now > led + self.election * LEADERLESS) {
             return Ok(());
@@ -188,7 +188,7 @@ impl Suspicions {
         let mut banned: Vec<_> = self.bans.iter().filter(|(_, ban)| now < ban.until).collect();
         banned.sort_by_key(|(member, ban)| (std::cmp::Reverse(ban.since), **member));
         let ban = banned.into_iter().take(self.faulty).find(|(member, _)| **member == candidate);
-        ban.map_or(Ok(()), |(_, ban)| Err(Doubt::Dropped { left: ban.until.saturating_duration_since(now) }))
+        ban.map_or(Ok(()), |(_, ban)| Err(BanReason::Dropped { left: ban.until.saturating_duration_since(now) }))
     }
 
     /// How many leaders were dropped in all.
@@ -197,7 +197,7 @@ impl Suspicions {
     }
 
     /// Within what time a command must come about before its leader is suspected.
-    pub(super) fn patience(&self, now: Instant) -> Duration {
+    pub(super) fn progress_timeout(&self, now: Instant) -> Duration {
         self.election * ELECTIONS_PER_COMMAND * (1 << self.level_at(now)).min(MOST_ELECTIONS)
     }
 
@@ -265,10 +265,10 @@ mod tests {
         assert!(known.take(4, 3, 7, word(4, 7)));
         assert_eq!(known.check_leader(1, 7, true, now), Ok(()), "about another member");
         assert!(known.take(3, 1, 7, word(3, 7)));
-        assert_eq!(known.check_leader(1, 7, true, now), Err(Doubt::Suspected { found: 2 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 2 }));
         // Its authors go on to a later term, and still.
         assert!(known.take(3, 2, 8, word(3, 8)));
-        assert_eq!(known.check_leader(1, 7, true, now), Err(Doubt::Suspected { found: 1 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 1 }));
         assert_eq!(known.check_leader(1, 9, true, now), Ok(()), "elected anew");
         assert_eq!(known.since(8), [word(3, 8)]);
     }
@@ -283,8 +283,8 @@ mod tests {
         known.convict(BTreeSet::from([3]));
         assert_eq!(known.check_leader(1, 7, true, now), Ok(()));
         assert!(!known.take(3, 1, 9, word(3, 9)));
-        assert_eq!(known.check_leader(3, 9, true, now), Err(Doubt::Convicted));
-        assert_eq!(known.check_candidate(3, now), Err(Doubt::Convicted));
+        assert_eq!(known.check_leader(3, 9, true, now), Err(BanReason::Convicted));
+        assert_eq!(known.check_candidate(3, now), Err(BanReason::Convicted));
     }
 
     #[test]
@@ -296,7 +296,7 @@ mod tests {
         assert_eq!(known.check_leader(1, 7, true, now + ELECTION * FRESH * 2), Ok(()), "long ago");
         assert_eq!(known.check_leader(1, 7, false, now), Ok(()), "a leader knows whom it reaches");
         assert_eq!(known.check_leader(2, 7, true, now), Ok(()), "its own call does not count");
-        assert_eq!(known.check_leader(1, 7, true, now), Err(Doubt::Suspected { found: 2 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 2 }));
         let later = now + ELECTION * FRESH * 2;
         assert_eq!(known.check_leader(1, 7, true, later), Ok(()), "they hear it again");
         assert_eq!((known.drops(), known.check_candidate(1, later)), (0, Ok(())), "calls ban nobody");
@@ -322,7 +322,7 @@ mod tests {
         let mut bans = Vec::new();
         for term in 1..=7 {
             dropped(&mut known, 1, term, now);
-            let Err(Doubt::Dropped { left }) = known.check_candidate(1, now) else { panic!("it may lead") };
+            let Err(BanReason::Dropped { left }) = known.check_candidate(1, now) else { panic!("it may lead") };
             bans.push(left / ELECTION.as_secs() as u32);
             now += left;
             assert_eq!(known.check_candidate(1, now), Ok(()), "not for ever");
@@ -330,7 +330,7 @@ mod tests {
         assert_eq!(bans.iter().map(Duration::as_secs).collect::<Vec<_>>(), [20, 40, 80, 160, 320, 320, 320]);
         now += ELECTION * QUIET;
         dropped(&mut known, 1, 8, now);
-        assert_eq!(known.check_candidate(1, now), Err(Doubt::Dropped { left: ELECTION * BAN }), "long ago");
+        assert_eq!(known.check_candidate(1, now), Err(BanReason::Dropped { left: ELECTION * BAN }), "long ago");
     }
 
     #[test]
@@ -348,7 +348,7 @@ mod tests {
         let (mut known, mut now) = of(1);
         let mut patience = Vec::new();
         for term in 1..=7 {
-            patience.push(known.patience(now).as_secs());
+            patience.push(known.progress_timeout(now).as_secs());
             dropped(&mut known, 1 + term % 3, term, now);
         }
         assert_eq!(patience, [3, 6, 12, 24, 48, 96, 96]);
@@ -357,7 +357,7 @@ mod tests {
         dropped(&mut known, 1, 9, now);
         assert_eq!(known.level_at(now), 4);
         now += ELECTION * QUIET * 5;
-        assert_eq!(known.patience(now), ELECTION * ELECTIONS_PER_COMMAND);
+        assert_eq!(known.progress_timeout(now), ELECTION * ELECTIONS_PER_COMMAND);
     }
 
     #[derive(Clone, Debug)]
@@ -379,7 +379,7 @@ mod tests {
         proptest::collection::vec(step, 0..200)
     }
 
-    fn take_step(known: &mut Suspicions, step: &Step, now: &mut Instant) -> Result<(), Doubt> {
+    fn take_step(known: &mut Suspicions, step: &Step, now: &mut Instant) -> Result<(), BanReason> {
         match *step {
             Step::Take(by, who, term) => drop(known.take(by, who, term, word(by, term))),
             Step::Call(by, term) => known.called(by, term, *now),
@@ -395,7 +395,7 @@ mod tests {
             let (mut known, mut now) = of(3);
             for step in &steps {
                 prop_assert_eq!(take_step(&mut known, step, &mut now), Ok(()));
-                prop_assert_eq!(known.patience(now), ELECTION * ELECTIONS_PER_COMMAND);
+                prop_assert_eq!(known.progress_timeout(now), ELECTION * ELECTIONS_PER_COMMAND);
             }
             prop_assert!(known.held.len() <= 3 && known.calls.len() <= 3);
         }
@@ -408,7 +408,7 @@ mod tests {
                 let may = |now| (1..=10).filter(|member| known.check_candidate(*member, now).is_ok()).count();
                 prop_assert!(may(now) >= 7, "no more than f are kept away");
                 prop_assert_eq!(may(now + ELECTION * BAN * (1 << MOST_BANS)), 10, "and none for ever");
-                prop_assert!(known.patience(now) <= ELECTION * ELECTIONS_PER_COMMAND * MOST_ELECTIONS);
+                prop_assert!(known.progress_timeout(now) <= ELECTION * ELECTIONS_PER_COMMAND * MOST_ELECTIONS);
                 prop_assert!(known.dropped.len() <= DROPPED && known.held.len() <= 10);
             }
         }

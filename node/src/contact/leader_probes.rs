@@ -4,9 +4,9 @@
 //!
 //! A leader may send heartbeats and order nothing, or nothing of some clients, or say what is not so. Whoever leads is
 //! measured by what comes about: a command that holds is to be certified here within the
-//! [patience](consensus::Handle::patience), or to be refused for a reason that this node finds itself (`settles`).
+//! [patience](consensus::Handle::progress_timeout), or to be refused for a reason that this node finds itself (`settles`).
 //!
-//! - That time runs only while this process does, and only for the oldest pending command ([`super::progress`]).
+//! - That time runs only while this process does, and only for the oldest pending command ([`super::progress_timers`]).
 //! - When half of that time has passed for a command of its own, the contact begins a trial, and asks the other members for one:
 //!   suspicions of `f + 1` are needed, and each suspects on its own evidence only.
 //! - In a trial a member checks the command, hands it to the leader again and again, and when its patience is over suspects the
@@ -37,9 +37,9 @@ use fairpost_proto::level::Level;
 use fairpost_proto::view::View;
 use tracing::debug;
 
-use super::Contact;
-use super::progress::Timer;
-use crate::ceremony::leader::{self, LONGEST, RETRY};
+use super::RequestCoordinator;
+use super::progress_timers::Timer;
+use crate::ceremony::leader_timeout::{self, LONGEST, RETRY};
 use crate::consensus;
 use crate::host::{clock, running_time};
 use crate::members::MemberClients;
@@ -47,18 +47,18 @@ use crate::members::MemberClients;
 /// How many trials may be under way for each member.
 const EACH: usize = 4;
 
-pub type Trials = leader::Trials<u16, Key, EACH>;
+pub type LeaderProbes = leader_timeout::ProbeSet<u16, Key, EACH>;
 
 /// What a trial is about, and whether the command is this node's own. A trial that another asked for does not stand in for that of an own
 /// command, which asks the others: else a leader could forestall it.
 type Key = (ExchangeId, Verdict, bool);
 
-impl Trials {
+impl LeaderProbes {
     /// Begins a trial for a command of this node's own, and asks the others for one, once the command has been the oldest
     /// for half the patience. It was submitted that long ago, while this node `followed` that leader.
     pub(super) fn begin(
         &self,
-        contact: &Contact,
+        contact: &RequestCoordinator,
         exchange: ExchangeId,
         demand: &Demand,
         timer: Timer,
@@ -67,7 +67,7 @@ impl Trials {
         let Ok(own) = u16::try_from(contact.consensus.id()) else { return };
         let (contact, demand) = (contact.clone(), demand.clone());
         tokio::spawn(async move {
-            let half = contact.consensus.patience() / 2;
+            let half = contact.consensus.progress_timeout() / 2;
             let is_oldest = timer.run(|was_restarted| running_time::sleep(half * was_restarted.into()));
             tokio::select! {
                 biased;
@@ -86,7 +86,7 @@ impl Trials {
     /// Begins a trial for `member`, if the command holds.
     pub(crate) fn asked(
         &self,
-        contact: &Contact,
+        contact: &RequestCoordinator,
         member: u16,
         demand: Demand,
     ) -> Result<(), evidence::Error> {
@@ -107,7 +107,7 @@ impl Trials {
 
     fn start(
         &self,
-        contact: &Contact,
+        contact: &RequestCoordinator,
         member: u16,
         (exchange, demand): (ExchangeId, Demand),
         (timer, waited): (Timer, Duration),
@@ -123,14 +123,14 @@ impl Trials {
             let consensus = &contact.consensus;
             let timed = timer.run(|was_restarted| async move {
                 tokio::select! {
-                    () = leader::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
-                    () = running_time::sleep(consensus.patience() * LONGEST) => {}
+                    () = leader_timeout::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
+                    () = running_time::sleep(consensus.progress_timeout() * LONGEST) => {}
                 }
             });
             let ended = async {
                 tokio::select! {
                     _ = contact.witness.certified(&exchange) => {}
-                    () = hand_in(&contact, &demand) => {}
+                    () = submit_with_retry(&contact, &demand) => {}
                     () = timed => {}
                 }
             };
@@ -140,14 +140,14 @@ impl Trials {
 }
 
 /// Hands the command in until it is refused for a reason, or this epoch takes it no more.
-async fn hand_in(contact: &Contact, demand: &Demand) {
+async fn submit_with_retry(contact: &RequestCoordinator, demand: &Demand) {
     let command = Command::Party(demand.clone());
-    while !contact.ledger.tenure().turns_away(&demand.nro) {
-        match contact.hand_in(&command).await {
+    while !contact.ledger.tenure().rejects(&demand.nro) {
+        match contact.submit_command(&command).await {
             Ok(result) if contact.settles(&result, demand) => return,
             // The certificate will show whether that is so; it takes a moment.
             Ok(result) if result.kind() == Kind::Decided => {
-                tokio::time::sleep(contact.consensus.patience()).await;
+                tokio::time::sleep(contact.consensus.progress_timeout()).await;
             }
             _ => tokio::time::sleep(RETRY).await,
         }
@@ -188,7 +188,7 @@ fn check(level: Level, view: &View, demand: &Demand, at: Timestamp) -> Result<Ex
 /// Passes suspicions on to the other members as this node hears of them, and again, ever more seldom: some may have missed them.
 pub async fn pass_on(consensus: consensus::Handle, peers: Arc<MemberClients>) {
     let tell = |suspicions| peers.suspect(SuspectRequest { suspicions, command: Vec::new() });
-    leader::pass_on(consensus, tell).await;
+    leader_timeout::pass_on(consensus, tell).await;
 }
 
 #[cfg(test)]

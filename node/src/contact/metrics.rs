@@ -35,9 +35,9 @@ pub(super) fn stage(stage: &'static str, took: Duration) {
 }
 
 /// Counts a request as one that lacks shares, as long as this lives.
-pub(super) struct Missing(metrics::Gauge);
+pub(super) struct MissingSharesGuard(metrics::Gauge);
 
-impl Missing {
+impl MissingSharesGuard {
     pub(super) fn begin() -> Self {
         // The same gauge goes down again, also if another epoch's is shown by then.
         let missing = gauge!("fairpost_shares_missing");
@@ -46,7 +46,7 @@ impl Missing {
     }
 }
 
-impl Drop for Missing {
+impl Drop for MissingSharesGuard {
     fn drop(&mut self) {
         self.0.decrement(1.0);
     }

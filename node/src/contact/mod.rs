@@ -8,7 +8,7 @@
 
 pub mod leader_probes;
 pub(crate) mod metrics;
-pub mod progress;
+pub mod progress_timers;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,18 +28,18 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::{Instrument as _, debug};
 
-use self::leader_probes::{Trials, settles};
+use self::leader_probes::{LeaderProbes, settles};
 use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::Drain;
-use crate::host::spans::step;
-use crate::ledger::{Exchange, Exchanges as _, Stage, revoked};
+use crate::host::trace_spans::step;
+use crate::ledger::{Exchange, Exchanges as _, HandoverStage, revoked};
 use crate::members::{MemberClients, error};
-use crate::recovery::fork::Orders;
-use crate::recovery::healing::Waiting;
+use crate::recovery::fork::Resubmitter;
+use crate::recovery::log_reset::PendingCommands;
 use crate::store::{Ledger, VerifiedToken};
-use crate::witness::collect::{self, Collector};
-use crate::witness::rounds::{self, Lead};
+use crate::witness::collect_shares::{self, Collector};
+use crate::witness::rounds::{self, LeaderAccess};
 use crate::{space, witness};
 
 /// How long to wait before a command is handed in again, when there is no leader to hand it to.
@@ -68,7 +68,7 @@ impl Party {
 }
 
 /// A party's request whose signatures hold.
-pub struct Admitted {
+pub struct VerifiedRequest {
     pub exchange: ExchangeId,
     pub nro: Signed<Nro>,
     pub party: Party,
@@ -84,7 +84,7 @@ pub fn admit(
     signed: &[u8],
     nro: &[u8],
     evidence: Option<&[u8]>,
-) -> Result<Admitted, Status> {
+) -> Result<VerifiedRequest, Status> {
     let now = clock::now();
     let nro =
         evidence::check_nro_at(level, view, nro, now).map_err(|fault| error::evidence("nro", &fault))?;
@@ -92,11 +92,11 @@ pub fn admit(
         request::check(view, method, signed, &nro, evidence, now).map_err(|fault| error::request(&fault))?;
     let party = Party::of(view, &request, &nro, now);
     let signer = request.signer().leaf_key().key_id();
-    Ok(Admitted { exchange: nro.payload().terms.exchange(), nro, party, signer, now })
+    Ok(VerifiedRequest { exchange: nro.payload().terms.exchange(), nro, party, signer, now })
 }
 
 #[derive(Clone)]
-pub struct Contact {
+pub struct RequestCoordinator {
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub consensus: consensus::Handle,
@@ -107,16 +107,16 @@ pub struct Contact {
     /// Hears of exchanges for which too few give their shares.
     pub rounds: rounds::Handle,
     /// Has the leader suspected that brings nothing about.
-    pub trials: Trials,
-    pub timers: progress::Timers,
+    pub trials: LeaderProbes,
+    pub timers: progress_timers::Timers,
     /// Whether parties' requests are taken.
     pub drain: Drain,
     pub space: space::Handle,
     /// Counts the commands that wait to be ordered.
-    pub waiting: Waiting,
+    pub waiting: PendingCommands,
 }
 
-impl Contact {
+impl RequestCoordinator {
     /// Checks who asks, and the NRO. `evidence` is what came with the request, if anything.
     pub fn admit(
         &self,
@@ -124,7 +124,7 @@ impl Contact {
         signed: &[u8],
         nro: &[u8],
         evidence: Option<&[u8]>,
-    ) -> Result<Admitted, Status> {
+    ) -> Result<VerifiedRequest, Status> {
         let started = Instant::now();
         let admitted = admit(&self.view, self.ledger.level(&self.view), method, signed, nro, evidence)?;
         metrics::stage("admit", started.elapsed());
@@ -134,7 +134,7 @@ impl Contact {
     /// What to have ordered for a verdict, once the evidence for it holds.
     pub fn demand(
         &self,
-        admitted: &Admitted,
+        admitted: &VerifiedRequest,
         verdict: Verdict,
         evidence: Option<Vec<u8>>,
     ) -> Result<Demand, Status> {
@@ -154,7 +154,7 @@ impl Contact {
     /// Brings about a verdict, for which [`Self::demand`] found the evidence to hold, or finds the one that stands.
     pub async fn decide(
         &self,
-        admitted: &Admitted,
+        admitted: &VerifiedRequest,
         demand: &Demand,
     ) -> Result<(Exchange, VerifiedToken), Status> {
         if self.stands(&admitted.exchange)? {
@@ -174,7 +174,7 @@ impl Contact {
             metrics::stage("whole", whole.elapsed());
             Ok(finished)
         });
-        let (followed, half) = (self.consensus.followed(), self.consensus.patience() / 2);
+        let (followed, half) = (self.consensus.followed(), self.consensus.progress_timeout() / 2);
         if let Ok(done) = tokio::time::timeout(half, &mut work).await {
             return done;
         }
@@ -203,13 +203,13 @@ impl Contact {
     }
 
     /// Whether deadline and grace have passed, by this node's clock.
-    pub fn is_due(&self, admitted: &Admitted) -> bool {
+    pub fn is_due(&self, admitted: &VerifiedRequest) -> bool {
         let expires = admitted.nro.payload().terms.expires;
         admitted.now >= expires.plus(self.view.parameters().grace)
     }
 
     /// Rejects a receipt here that every node would reject later, and keeps when a late one was first seen.
-    pub async fn check_time(&self, admitted: &Admitted, demand: &Demand) -> Result<(), Status> {
+    pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &Demand) -> Result<(), Status> {
         if demand.verdict != Verdict::Released {
             return Ok(());
         }
@@ -243,10 +243,10 @@ impl Contact {
             if exchange.map(|exchange| self.stands(exchange)).transpose()? == Some(true) {
                 return Ok(());
             }
-            if self.ledger.tenure().turns_away(&demand.nro) {
+            if self.ledger.tenure().rejects(&demand.nro) {
                 return Err(error::unavailable("a reconfiguration is moving this exchange to the new members: retry"));
             }
-            let result = match self.hand_in(&command).await {
+            let result = match self.submit_command(&command).await {
                 Ok(result) => result,
                 Err(problem) => {
                     debug!(problem, "failed to commit a command; retrying");
@@ -286,7 +286,7 @@ impl Contact {
             || settles(self.ledger.level(&self.view), &self.view, result, demand, clock::now())
     }
 
-    pub(crate) async fn hand_in(&self, command: &Command) -> Result<CommandResult, String> {
+    pub(crate) async fn submit_command(&self, command: &Command) -> Result<CommandResult, String> {
         let results = match self.sequencer.order(vec![command.clone()]).await {
             Ok(results) => results,
             Err(sequencer::Error::NotLeader { leader: Some(leader) }) => {
@@ -317,7 +317,7 @@ impl Contact {
         let started = Instant::now();
         let mut missing = None;
         loop {
-            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, Stage::Frozen));
+            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, HandoverStage::Frozen));
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, since) => token,
                 () = frozen => return Err(error::unavailable("a reconfiguration has moved this exchange to the next epoch: retry")),
@@ -328,10 +328,10 @@ impl Contact {
                     metrics::verdicts(exchange.leaf.verdict).increment(1);
                     return Ok((exchange, token));
                 }
-                Err(collect::Error::TooFew { needed, found }) => {
+                Err(collect_shares::Error::TooFew { needed, found }) => {
                     debug!(%exchange, needed, found, "too few signature shares; retrying");
                     self.rounds.stuck(*exchange);
-                    missing.get_or_insert_with(metrics::Missing::begin);
+                    missing.get_or_insert_with(metrics::MissingSharesGuard::begin);
                     tokio::time::sleep(RETRY).await;
                 }
                 Err(other) => return Err(error::internal(&other)),
@@ -340,7 +340,7 @@ impl Contact {
     }
 }
 
-impl Lead for Contact {
+impl LeaderAccess for RequestCoordinator {
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         Some(self.consensus.watch_entries())
     }
@@ -352,7 +352,7 @@ impl Lead for Contact {
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {
-            let result = contact.hand_in(&command).await?;
+            let result = contact.submit_command(&command).await?;
             match result.kind() {
                 Kind::Decided => Ok(()),
                 other => Err(format!("{other:?}: {}", result.reason)),
@@ -361,7 +361,7 @@ impl Lead for Contact {
     }
 }
 
-impl Orders for Contact {
+impl Resubmitter for RequestCoordinator {
     fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {
@@ -386,6 +386,6 @@ impl Orders for Contact {
     }
 
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
-        Lead::order(self, command)
+        LeaderAccess::order(self, command)
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! # Specification
 //!
-//! An operator keeps the log of the resharing, and shows it to all members again and again ([`Joining::reshare`]). That needs no trust: what a member
+//! An operator keeps the log of the resharing, and shows it to all members again and again ([`JoiningServer::reshare`]). That needs no trust: what a member
 //! says depends on nothing but the log and what it keeps ([`fairpost_proto::ceremony::Resharing`]). Once the next view has its token, the server writes
-//! down how its epoch has begun, its share and the trust file, in this order, and forgets what it kept ([`Joining::begin`]).
+//! down how its epoch has begun, its share and the trust file, in this order, and forgets what it kept ([`JoiningServer::begin`]).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use parking_lot::Mutex;
 use rand::rngs::OsRng;
 use tracing::{info, warn};
 
-use super::known::{self, Begun, Files};
-use super::resharings;
-use crate::ceremony::{self, kept};
-use crate::config::{Config, Joins};
+use super::epoch_files::{self, ConfirmedView, Files};
+use super::resharing_files;
+use crate::ceremony::{self, state_file};
+use crate::config::{Config, JoinFiles};
 use crate::host::clock;
 use crate::keys::secret_file::destroy;
-use crate::keys::{self, Held, KeySource as _, Passphrase, ShareFile, public_file, read_passphrase};
+use crate::keys::{self, ShareAvailability, KeySource as _, Passphrase, ShareFile, public_file, read_passphrase};
 
 /// Why a server can't join.
 #[derive(Debug, thiserror::Error)]
@@ -63,14 +63,14 @@ pub enum Error {
     #[error("cannot begin the next epoch: {0}")]
     Begun(String),
     #[error(transparent)]
-    Files(#[from] known::Error),
+    Files(#[from] epoch_files::Error),
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
 }
 
 /// What is still to come before a server is a member.
 #[expect(clippy::large_enum_variant, reason = "there is one, at the start")]
-pub enum Due {
+pub enum JoinStage {
     /// Nothing.
     Nothing,
     /// A change of the cluster with this trust, which an operator will bring.
@@ -79,7 +79,7 @@ pub enum Due {
     Epoch(Trust, ApprovedChange),
 }
 
-impl Due {
+impl JoinStage {
     /// Whether the server is a member already.
     pub const fn is_nothing(&self) -> bool {
         matches!(self, Self::Nothing)
@@ -91,13 +91,13 @@ impl Due {
 /// # Errors
 ///
 /// If its change was not agreed to, or a file is not there.
-pub fn due(config: &Config) -> Result<Due, Error> {
-    let Some(Joins { change: own, trust: before, .. }) = &config.joins else { return Ok(Due::Nothing) };
+pub fn due(config: &Config) -> Result<JoinStage, Error> {
+    let Some(JoinFiles { change: own, trust: before, .. }) = &config.joins else { return Ok(JoinStage::Nothing) };
     let fetched = brought(config).with_file_name(FETCHED_TRUST);
     let before = if !own.exists() && fetched.exists() { &fetched } else { before };
     let path = [own.clone(), brought(config)].into_iter().find(|path| path.exists());
     let Some(path) = path else {
-        return if config.trust.exists() { Ok(Due::Nothing) } else { read_trust(before).map(Due::Change) };
+        return if config.trust.exists() { Ok(JoinStage::Nothing) } else { read_trust(before).map(JoinStage::Change) };
     };
     let wrong = |problem: String| Error::Change { path: path.clone(), problem };
     let bytes = std::fs::read(&path).map_err(|error| wrong(error.to_string()))?;
@@ -106,11 +106,11 @@ pub fn due(config: &Config) -> Result<Due, Error> {
     let approved = ApprovedChange::parse(&bytes).map_err(|error| wrong(error.to_string()))?;
     let own = Files::new(&config.data).own()?.map_or(0, |own| own.trust.view().epoch());
     if own >= approved.change().epoch() && config.trust.exists() {
-        return Ok(Due::Nothing);
+        return Ok(JoinStage::Nothing);
     }
     let trust = read_trust(before)?;
     approved.agreed(&trust).map_err(|error| wrong(error.to_string()))?;
-    Ok(Due::Epoch(trust, approved))
+    Ok(JoinStage::Epoch(trust, approved))
 }
 
 /// The change by which the epoch with this configuration begins, or has begun.
@@ -166,7 +166,7 @@ fn read_trust(path: &Path) -> Result<Trust, Error> {
 
 /// A server that joins. Clones are the same.
 #[derive(Clone)]
-pub struct Joining(Arc<Inner>);
+pub struct JoiningServer(Arc<Inner>);
 
 struct Inner {
     config: Config,
@@ -176,19 +176,19 @@ struct Inner {
     /// Its share in the epoch that ends, and what opens it.
     share: Option<ShareFile>,
     passphrase: Mutex<Option<Passphrase>>,
-    file: kept::File,
+    file: state_file::StateFile,
     kept: Mutex<Option<Kept>>,
     /// When an operator last worked on the change here.
     last_step: Mutex<Timestamp>,
 }
 
 /// What a member says next, or why it can't go on.
-pub struct Said {
+pub struct ResharingReply {
     pub messages: Vec<Vec<u8>>,
     pub lost: Option<String>,
 }
 
-impl Joining {
+impl JoiningServer {
     /// By this configuration, for this change of the cluster.
     ///
     /// # Errors
@@ -208,7 +208,7 @@ impl Joining {
         }
         std::fs::create_dir_all(&config.data)
             .map_err(|source| Error::Io { path: config.data.clone(), source })?;
-        let file = resharings::of(&config.data, change.change().digest());
+        let file = resharing_files::of(&config.data, change.change().digest());
         let kept = Mutex::new(if file.is_encrypted() { None } else { file.get()? });
         let config = config.clone();
         let passphrase = config.passphrase.as_deref().map(read_passphrase).transpose()?;
@@ -247,7 +247,7 @@ impl Joining {
 
     /// Whether nothing can go on until somebody gives the passphrase.
     fn is_locked(&self) -> bool {
-        let is_locked = self.0.share.as_ref().is_some_and(|share| share.held() == Held::Locked);
+        let is_locked = self.0.share.as_ref().is_some_and(|share| share.held() == ShareAvailability::Locked);
         self.0.passphrase.lock().is_none() && (is_locked || self.0.file.is_encrypted())
     }
 
@@ -293,7 +293,7 @@ impl Joining {
     /// # Errors
     ///
     /// If the log does not hold, or the disk fails.
-    pub fn reshare(&self, transcript: &[u8]) -> Result<Said, Error> {
+    pub fn reshare(&self, transcript: &[u8]) -> Result<ResharingReply, Error> {
         let transcript = ResharingTranscript::parse(transcript)?;
         if transcript.change().change().digest() != self.0.change.change().digest() {
             return Err(Error::OtherChange);
@@ -302,13 +302,13 @@ impl Joining {
         let resharing: Resharing = transcript.replay(&self.0.trust)?;
         // Without its share this member would say that it has lost it.
         if self.is_locked() {
-            return Ok(Said { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
+            return Ok(ResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
         }
         let (mut kept, share) = (self.0.kept.lock(), self.0.share.as_ref().and_then(|share| share.share()));
         let turn = resharing.next(&self.0.identity, share.as_deref(), kept.as_ref(), &mut OsRng);
         let actions = match turn {
             Ok(actions) => actions,
-            Err(lost) => return Ok(Said { messages: Vec::new(), lost: Some(lost.to_string()) }),
+            Err(lost) => return Ok(ResharingReply { messages: Vec::new(), lost: Some(lost.to_string()) }),
         };
         let mut messages = Vec::new();
         for action in actions {
@@ -324,7 +324,7 @@ impl Joining {
                 Action::Send(message) => messages.push(message),
             }
         }
-        Ok(Said { messages, lost: None })
+        Ok(ResharingReply { messages, lost: None })
     }
 
     /// After a loss: this server's part of the token over the next view, which nobody else can give.
@@ -349,7 +349,7 @@ impl Joining {
     /// # Errors
     ///
     /// If this is not the epoch that the change leads to, or the disk fails.
-    pub fn begin(&self, begun: &Begun) -> Result<(), Error> {
+    pub fn begin(&self, begun: &ConfirmedView) -> Result<(), Error> {
         let (config, view) = (&self.0.config, begun.trust.view());
         let expected = self.0.change.change().epoch();
         if begun.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {
@@ -374,7 +374,7 @@ impl Joining {
         let passphrase = self.0.passphrase.lock();
         // Another change to the same members may have come between this one's shares and its view.
         let mut share = kept.as_ref().and_then(|kept| kept.new_share(&begun.trust));
-        for file in resharings::all(&config.data)? {
+        for file in resharing_files::all(&config.data)? {
             if share.is_none() {
                 share = file.get_with(passphrase.as_ref())?.and_then(|kept| kept.new_share(&begun.trust));
             }
@@ -391,7 +391,7 @@ impl Joining {
         let text = armor::encode(armor::TRUST, &begun.trust.to_bytes());
         public_file::write(&config.trust, text.as_bytes())
             .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
-        resharings::erase(&config.data)?;
+        resharing_files::erase(&config.data)?;
         *kept = None;
         self.destroy_copied_share()?;
         info!(epoch = view.epoch(), from = %begun.from, "reconfiguration complete: starting this server's new epoch");
@@ -400,7 +400,7 @@ impl Joining {
 
     /// The share of before goes if it came from a copy: then it lies beside the trust file of before. Else it is the one of the server that still runs.
     fn destroy_copied_share(&self) -> Result<(), Error> {
-        let Some(Joins { trust, share: Some(share), .. }) = &self.0.config.joins else { return Ok(()) };
+        let Some(JoinFiles { trust, share: Some(share), .. }) = &self.0.config.joins else { return Ok(()) };
         if trust.parent() != share.parent() {
             return Ok(());
         }

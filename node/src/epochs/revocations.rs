@@ -12,8 +12,8 @@ use fairpost_proto::view::View;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::member::timed;
-use super::waiting::{Pauses, persist};
+use super::change_driver::timed;
+use super::backoff::{Backoff, persist};
 use crate::ledger::Exchanges as _;
 use crate::members::calls::{connect, for_epoch};
 use crate::store::{self, Ledger};
@@ -22,7 +22,7 @@ use crate::store::{self, Ledger};
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Hands on each revocation that the ledger has or gets, for as long as it is polled.
-pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credentials: &Credentials) {
+pub(super) async fn forward_revocations(ledger: &Ledger, next: &View, own: KeyId, credentials: &Credentials) {
     let server = next.member_by_key(own).and_then(|(_, member)| connect(member, credentials).ok());
     let Some(mut server) = server.map(|server| AdminClient::new(for_epoch(server, next.epoch()))) else {
         return;
@@ -38,7 +38,7 @@ pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credential
                 warn!(%problem, "a certificate must be revoked again: the next epoch has different operators or CAs");
                 continue;
             }
-            let (request, pauses) = (RevokeCertificateRequest { revocation }, Pauses::new());
+            let (request, pauses) = (RevokeCertificateRequest { revocation }, Backoff::new());
             while let Err(status) = server.revoke_certificate(timed(request.clone())).await {
                 debug!(%status, "the next epoch has not accepted a certificate revocation yet");
                 pauses.pause().await;

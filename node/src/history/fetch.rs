@@ -19,7 +19,7 @@ use super::plan::Source;
 use super::{Error, Handle, Peer};
 use crate::host::{background, clock};
 use crate::members::calls::within;
-use crate::store::{self, Append, Completeness, LoggedEntry};
+use crate::store::{self, AppendMode, Completeness, LoggedEntry};
 
 /// How long a source may take to answer, and how many bytes a second it must send beyond that.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ fn invalid(problem: impl ToString) -> Error {
 }
 
 /// One epoch from one member.
-pub(super) struct Fetch<'a> {
+pub(super) struct EpochFetch<'a> {
     pub(super) history: &'a Handle,
     pub(super) store: store::History,
     pub(super) trust: Arc<Trust>,
@@ -43,7 +43,7 @@ pub(super) struct Fetch<'a> {
     pub(super) source: Source,
 }
 
-impl Fetch<'_> {
+impl EpochFetch<'_> {
     /// Succeeds only if this member then has all that the source has offered.
     pub(super) async fn run(&self) -> Result<(), Error> {
         let (epoch, own) = (self.view.epoch(), self.store.state(self.view.epoch()));
@@ -125,7 +125,7 @@ impl Fetch<'_> {
         self.history.check_room()?;
         let (store, view) = (self.store.clone(), self.view.clone());
         let put =
-            move || store.put_entries(&view, origin.as_deref().map_or(Append::No, Append::From), entries);
+            move || store.put_entries(&view, origin.as_deref().map_or(AppendMode::No, AppendMode::From), entries);
         Ok(background::spawn_for(self.offer.verdicts, put).await??)
     }
 

@@ -10,13 +10,13 @@ use fairpost_proto::view::View;
 use tracing::{error, info};
 
 use super::{Error, Handle, plan};
-use crate::epochs::hand_over::HandOver;
-use crate::epochs::known::Files;
+use crate::epochs::handover::EpochHandover;
+use crate::epochs::epoch_files::Files;
 use crate::host::background;
 use crate::ledger::Block;
-use crate::store::{self, Append, Archive, Completeness, KeptLeaf, Ledger, LoggedEntry};
+use crate::store::{self, AppendMode, Archive, Completeness, StoredLeaf, Ledger, LoggedEntry};
 use crate::witness::tally::Tally;
-use crate::witness::{self, copies};
+use crate::witness::{self, token_replication};
 
 /// How many entries, leaves or records are written at once, about.
 const BATCH: usize = 1024;
@@ -27,8 +27,8 @@ pub struct LocalEpoch {
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub witness: witness::Handle,
-    pub copies: copies::Handle,
-    pub hand_over: HandOver,
+    pub copies: token_replication::Handle,
+    pub hand_over: EpochHandover,
     pub files: Files,
 }
 
@@ -48,10 +48,10 @@ pub(crate) fn kept_of(
     ledger: &Ledger,
     tally: &Tally,
     place: usize,
-) -> Result<Option<KeptLeaf>, store::Error> {
+) -> Result<Option<StoredLeaf>, store::Error> {
     let Some(leaf) = tally.block().leaves.get(place) else { return Ok(None) };
     let Some(exchange) = ledger.exchange_in(&leaf.exchange, leaf.round)? else { return Ok(None) };
-    Ok(Some(KeptLeaf {
+    Ok(Some(StoredLeaf {
         nro: exchange.dropped.is_none().then_some(exchange.nro),
         evidence: exchange.evidence,
         dropped: exchange.dropped,
@@ -106,7 +106,7 @@ impl LocalEpoch {
     /// Verdicts of branches that this member's log lacks, for which others have handed it the quorum certificate.
     fn handed_over(&self) -> Result<Vec<VerdictRecord>, Error> {
         let mut records = Vec::new();
-        for id in self.witness.all_handed()? {
+        for id in self.witness.bundled_exchanges()? {
             records.extend(self.witness.verdict_record(&id)?);
         }
         Ok(records)
@@ -130,7 +130,7 @@ impl Handle {
             let copied = background::spawn_for(size, move || {
                 let entries = local.read(next, last)?;
                 let count = entries.len() as u64;
-                store.put_entries(&local.view, Append::From(&local.name), entries)?;
+                store.put_entries(&local.view, AppendMode::From(&local.name), entries)?;
                 if next + count > last {
                     store.put_records(&local.view, local.handed_over()?)?;
                 }

@@ -42,7 +42,7 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::epochs::layout::remove;
-use crate::store::{self, Archive, Completeness, Memory};
+use crate::store::{self, Archive, Completeness, MemoryBudget};
 pub use local::LocalEpoch;
 pub(crate) use local::{entry_of, kept_of};
 pub use peers::Peer;
@@ -60,7 +60,7 @@ pub enum Error {
     #[error(transparent)]
     Witness(#[from] crate::witness::Error),
     #[error(transparent)]
-    Files(#[from] crate::epochs::known::Error),
+    Files(#[from] crate::epochs::epoch_files::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("{}", .0.message())]
@@ -74,7 +74,7 @@ pub enum Error {
 pub struct Options {
     /// The member's first data directory.
     pub data: PathBuf,
-    pub memory: Memory,
+    pub memory: MemoryBudget,
     pub key: KeyId,
     pub credentials: Credentials,
     pub newest: watch::Sender<Arc<Trust>>,

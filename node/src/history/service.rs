@@ -11,11 +11,11 @@ use metrics::counter;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::fetch::Fetch;
+use super::fetch::EpochFetch;
 use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, Handle, Peer, Progress, plan, remove};
 use crate::host::background;
 use crate::keys::public_file;
-use crate::store::{Completeness, Space};
+use crate::store::{Completeness, DiskSpace};
 
 /// Members are asked after a fiftieth of the time since the last news, within these bounds.
 const POLL_SOONEST: Duration = Duration::from_millis(200);
@@ -178,7 +178,7 @@ impl Handle {
             Some(Progress { epoch, started, verdicts_before: own.verdicts, expected: offer.verdicts });
         let fetched = async {
             let store = self.store_or_create()?;
-            Fetch { history: self, store, trust, view, peer, offer, source }.run().await
+            EpochFetch { history: self, store, trust, view, peer, offer, source }.run().await
         };
         match fetched.await {
             Ok(()) => info!(epoch, member, "fetched the history of a past epoch"),
@@ -190,7 +190,7 @@ impl Handle {
     }
 
     pub(super) fn check_room(&self) -> Result<(), Error> {
-        let Space { free, all } = Space::of(&self.0.options.data)?;
+        let DiskSpace { free, all } = DiskSpace::of(&self.0.options.data)?;
         if free < SPARE_BYTES.min(all / 4) { Err(Error::NoRoom { free_mib: free >> 20 }) } else { Ok(()) }
     }
 

@@ -4,7 +4,7 @@
 //!
 //! Lines go to standard error, as text or as JSON. The filter is the one that the node was started with until somebody sets another;
 //! after a restart it is that one again. As long as it lets nothing through below level info, no place in the program writes more than a few
-//! lines a minute (`Bursts`): what is left out is counted in the next line, as `left_out`.
+//! lines a minute (`BurstLimiter`): what is left out is counted in the next line, as `left_out`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -22,15 +22,15 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter}
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
-use crate::host::log_throttle::{Bursts, PAUSE};
+use crate::host::log_throttle::{BurstLimiter, PAUSE};
 
 /// This process's: there is one log.
 static FILTER: OnceLock<Filter> = OnceLock::new();
 
-pub type Logs = Box<dyn Layer<Registry> + Send + Sync>;
+pub type LogLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum OutputFormat {
     Text,
     Json,
 }
@@ -44,14 +44,14 @@ pub(crate) struct Filter {
 }
 
 /// Logs to standard error what passes this filter.
-pub fn to_stderr(filter: &str, form: Form) -> Result<Logs, ParseError> {
+pub fn to_stderr(filter: &str, form: OutputFormat) -> Result<LogLayer, ParseError> {
     let (logs, filter) = logs(filter, form, io::stderr)?;
     // Whoever is second has a log of its own, whose filter stays as it is.
     let _ = FILTER.set(filter);
     Ok(logs)
 }
 
-fn logs<W>(filter: &str, form: Form, writer: W) -> Result<(Logs, Filter), ParseError>
+fn logs<W>(filter: &str, form: OutputFormat, writer: W) -> Result<(LogLayer, Filter), ParseError>
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
@@ -62,11 +62,11 @@ where
     // Whoever reads the log may go away: that must not panic the task that logs.
     let lines = tracing_subscriber::fmt::layer().log_internal_errors(false).with_writer(writer);
     let logs = match form {
-        Form::Text => {
+        OutputFormat::Text => {
             let lines = lines.with_ansi(false);
             lines.map_event_format(|format| Bounded::new(format, form, bounded)).with_filter(layer).boxed()
         }
-        Form::Json => {
+        OutputFormat::Json => {
             let lines = lines.json();
             lines.map_event_format(|format| Bounded::new(format, form, bounded)).with_filter(layer).boxed()
         }
@@ -104,15 +104,15 @@ pub(crate) fn filter() -> Option<&'static Filter> {
 /// A format, but of each place in the program so many lines a minute.
 struct Bounded<F> {
     format: F,
-    form: Form,
-    bursts: Bursts<Identifier>,
+    form: OutputFormat,
+    bursts: BurstLimiter<Identifier>,
     /// Whether somebody wants to see all.
     is_detailed: Arc<AtomicBool>,
 }
 
 impl<F> Bounded<F> {
-    fn new(format: F, form: Form, is_detailed: Arc<AtomicBool>) -> Self {
-        Self { format, form, bursts: Bursts::default(), is_detailed }
+    fn new(format: F, form: OutputFormat, is_detailed: Arc<AtomicBool>) -> Self {
+        Self { format, form, bursts: BurstLimiter::default(), is_detailed }
     }
 }
 
@@ -139,13 +139,13 @@ where
         self.format.format_event(context, Writer::new(&mut line), event)?;
         let line = line.trim_end();
         let (line, end) = match self.form {
-            Form::Text => (line, ""),
-            Form::Json => (line.strip_suffix('}').unwrap_or(line), "}"),
+            OutputFormat::Text => (line, ""),
+            OutputFormat::Json => (line.strip_suffix('}').unwrap_or(line), "}"),
         };
         writer.write_str(line)?;
         let mut field = |name: &str, value: u64| match self.form {
-            Form::Text => write!(writer, " {name}={value}"),
-            Form::Json => write!(writer, ",\"{name}\":{value}"),
+            OutputFormat::Text => write!(writer, " {name}={value}"),
+            OutputFormat::Json => write!(writer, ",\"{name}\":{value}"),
         };
         if due.left_out > 0 {
             field("left_out", due.left_out)?;
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_line_that_repeats_is_written_ten_times() {
-        for form in [Form::Text, Form::Json] {
+        for form in [OutputFormat::Text, OutputFormat::Json] {
             let written = Written::default();
             let writer = written.clone();
             let (logs, filter) = logs("info", form, move || writer.clone()).unwrap();
@@ -207,7 +207,7 @@ mod tests {
                 assert_eq!(lines.len(), 10, "{lines:#?}");
                 let last = &lines[9];
                 assert!(last.contains("next_after_seconds") && last.contains("does not answer"), "{last}");
-                if form == Form::Json {
+                if form == OutputFormat::Json {
                     let parsed: serde_json::Value = serde_json::from_str(last).unwrap();
                     assert_eq!(parsed["next_after_seconds"], 60);
                 }

@@ -4,7 +4,7 @@
 //!
 //! - [`throttled!`]: of what another member can bring about, one line of a kind is written in [`PAUSE`], and the next says how many were
 //!   left out before it (test `one_line_a_minute_counts_the_others`). At level debug there are all.
-//! - [`Bursts`]: no other place in the program writes more than [`BURST`] lines in [`PAUSE`] either. The last one says so, and the next how
+//! - [`BurstLimiter`]: no other place in the program writes more than [`BURST`] lines in [`PAUSE`] either. The last one says so, and the next how
 //!   many were left out (test `a_place_writes_so_many_lines_a_minute`).
 
 use std::collections::HashMap;
@@ -72,7 +72,7 @@ impl<K: Eq + Hash> LogThrottle<K> {
 }
 
 /// How many lines each place `K` in the program has written lately.
-pub(crate) struct Bursts<K>(Mutex<HashMap<K, Burst>>);
+pub(crate) struct BurstLimiter<K>(Mutex<HashMap<K, Burst>>);
 
 struct Burst {
     began: Instant,
@@ -81,22 +81,22 @@ struct Burst {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Due {
+pub(crate) struct LogDecision {
     /// How many of the same place were left out before it.
     pub(crate) left_out: u64,
     /// Whether those that follow it are left out for now.
     pub(crate) is_last: bool,
 }
 
-impl<K> Default for Bursts<K> {
+impl<K> Default for BurstLimiter<K> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<K: Eq + Hash> Bursts<K> {
+impl<K: Eq + Hash> BurstLimiter<K> {
     /// Whether this place may write another line now.
-    pub(crate) fn due(&self, place: K, now: Instant) -> Option<Due> {
+    pub(crate) fn due(&self, place: K, now: Instant) -> Option<LogDecision> {
         let mut all = self.0.lock();
         let burst = all.entry(place).or_insert(Burst { began: now, written: 0, left_out: 0 });
         let mut left_out = 0;
@@ -109,7 +109,7 @@ impl<K: Eq + Hash> Bursts<K> {
             return None;
         }
         burst.written += 1;
-        Some(Due { left_out, is_last: burst.written == BURST })
+        Some(LogDecision { left_out, is_last: burst.written == BURST })
     }
 }
 
@@ -131,10 +131,10 @@ mod tests {
 
     #[test]
     fn a_place_writes_so_many_lines_a_minute() {
-        let (bursts, begun) = (Bursts::default(), Instant::now());
+        let (bursts, begun) = (BurstLimiter::default(), Instant::now());
         let flood =
             (0..120_000).filter_map(|millis| bursts.due("vote", begun + Duration::from_millis(millis)));
-        let flood: Vec<Due> = flood.collect();
+        let flood: Vec<LogDecision> = flood.collect();
         assert_eq!(flood.len(), 2 * BURST as usize);
         let counts: Vec<_> = flood.iter().map(|due| (due.left_out, due.is_last)).collect();
         assert_eq!(counts[..2], [(0, false); 2]);

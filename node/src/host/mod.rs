@@ -1,16 +1,16 @@
 //! What a node needs of the machine that it runs on: clocks, the service manager, the log.
 
 pub(crate) mod background;
-pub mod beat;
+pub mod ticker;
 pub mod clock;
 pub(crate) mod drain;
-pub(crate) mod fair;
-pub(crate) mod halt;
+pub(crate) mod fair_queue;
+pub(crate) mod shutdown;
 pub(crate) mod keyed_lock;
 pub mod log_output;
 pub(crate) mod log_throttle;
-pub mod notify;
+pub mod systemd_notify;
 pub(crate) mod running_time;
-pub mod spans;
-pub(crate) mod turns;
+pub mod trace_spans;
+pub(crate) mod fair_semaphore;
 pub mod usage;

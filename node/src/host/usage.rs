@@ -15,7 +15,7 @@ const PLENTY: u64 = 16 << 30;
 pub const ROOMY: u64 = 33;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum FreeSpaceLevel {
     Enough,
     /// A snapshot needs room for a second ledger, and may not find it.
     Tight,
@@ -25,7 +25,7 @@ pub enum Room {
     Gone,
 }
 
-impl Room {
+impl FreeSpaceLevel {
     /// On a disk of which so many bytes are free, which are so many percent.
     pub const fn of(free: u64, percent: u64) -> Self {
         if free < LITTLE / 4 {
@@ -90,8 +90,8 @@ mod tests {
     #[test]
     fn a_disk_has_room_for_a_second_ledger_or_it_is_said() {
         let rooms = [(50, 50), (50, 33), (50, 32), (50, 9), (15, 9), (0, 50)]
-            .map(|(gib, percent)| Room::of(gib << 30, percent));
-        assert_eq!(rooms, [Room::Enough, Room::Enough, Room::Tight, Room::Tight, Room::Little, Room::Gone]);
+            .map(|(gib, percent)| FreeSpaceLevel::of(gib << 30, percent));
+        assert_eq!(rooms, [FreeSpaceLevel::Enough, FreeSpaceLevel::Enough, FreeSpaceLevel::Tight, FreeSpaceLevel::Tight, FreeSpaceLevel::Little, FreeSpaceLevel::Gone]);
     }
 
     #[test]

@@ -3,11 +3,11 @@
 //! The first share is made in a key [`ceremony`](crate::ceremony); a resharing will be another source. Nothing else knows where a share came
 //! from: to all others it is a [`KeySource`].
 
-mod data_folder;
+mod missing_data;
 mod passphrase;
 pub mod public_file;
 pub(crate) mod secret_file;
-pub mod share_copy;
+pub mod share_backup;
 mod share_file;
 mod tls_file;
 
@@ -16,18 +16,18 @@ use std::sync::Arc;
 use fairpost_proto::threshold::{Commitment, KeyShare};
 
 pub use crate::messages::signer;
-pub use data_folder::expect_data;
+pub use missing_data::expect_data;
 pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
 pub use secret_file::{read_passphrase, read_private, write_private};
-pub use share_copy::{CopyKey, ShareCopy};
+pub use share_backup::{BackupKey, ShareBackup};
 pub use share_file::{Error, ShareFile};
 pub(crate) use tls_file::load_credentials;
 pub use tls_file::{TlsError, TlsFile};
 
 /// Whether a member has its share at hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Held {
+pub enum ShareAvailability {
     Nothing,
     /// It is encrypted, and was not opened.
     Locked,
@@ -38,7 +38,7 @@ pub enum Held {
 /// What a key ceremony leaves with a member.
 pub trait KeySource: Send {
     fn commitment(&self) -> &Commitment;
-    fn held(&self) -> Held;
+    fn held(&self) -> ShareAvailability;
     /// What is wrong with this member's share, if it has none because that is damaged.
     fn damage(&self) -> Option<&str> {
         None
@@ -73,8 +73,8 @@ impl KeySource for NoShare {
         &self.commitment
     }
 
-    fn held(&self) -> Held {
-        Held::Nothing
+    fn held(&self) -> ShareAvailability {
+        ShareAvailability::Nothing
     }
 
     fn damage(&self) -> Option<&str> {

@@ -29,7 +29,7 @@ use zeroize::{Zeroize as _, Zeroizing};
 
 use super::passphrase::{self, Passphrase};
 use super::secret_file::{lock, read_private, sweep, write_private};
-use super::{Held, KeySource};
+use super::{ShareAvailability, KeySource};
 use crate::config::credential;
 
 #[derive(Debug, thiserror::Error)]
@@ -369,8 +369,8 @@ impl KeySource for ShareFile {
         &self.owner.commitment
     }
 
-    fn held(&self) -> Held {
-        if matches!(*self.share.read(), Memory::Locked) { Held::Locked } else { Held::Open }
+    fn held(&self) -> ShareAvailability {
+        if matches!(*self.share.read(), Memory::Locked) { ShareAvailability::Locked } else { ShareAvailability::Open }
     }
 
     fn share(&self) -> Option<Arc<KeyShare>> {
@@ -378,7 +378,7 @@ impl KeySource for ShareFile {
     }
 
     fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<(), Error> {
-        if self.held() == Held::Open {
+        if self.held() == ShareAvailability::Open {
             return Ok(());
         }
         let (content, witness) = read(&self.path, &self.owner)?;
@@ -477,23 +477,23 @@ mod tests {
         assert!(!fs::read_to_string(&path).unwrap().contains(&secret));
         assert!(matches!(ShareFile::encrypt(&path, &world.view, "n1", &right), Err(Error::Encrypted { .. })));
         let mut share = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((share.held(), share.share().is_some()), (Held::Locked, false));
+        assert_eq!((share.held(), share.share().is_some()), (ShareAvailability::Locked, false));
         share.bind([7; 16]).unwrap();
         assert!(ShareFile::is_encrypted(&path, &world.view, "n1").unwrap());
         assert!(matches!(share.unlock(None), Err(Error::Encrypted { .. })));
         assert!(matches!(share.unlock(Some(&wrong)), Err(Error::Passphrase { .. })));
-        assert_eq!(share.held(), Held::Locked);
+        assert_eq!(share.held(), ShareAvailability::Locked);
         share.unlock(Some(&right)).unwrap();
         assert_eq!(*share.share().unwrap().to_bytes(), *world.shares[0].to_bytes());
         share.lock();
-        assert_eq!((share.held(), share.share().is_some()), (Held::Locked, false));
+        assert_eq!((share.held(), share.share().is_some()), (ShareAvailability::Locked, false));
 
         ShareFile::decrypt(&path, &world.view, "n1", &right).unwrap();
         let again = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((again.held(), again.witness()), (Held::Open, Some([7; 16])));
+        assert_eq!((again.held(), again.witness()), (ShareAvailability::Open, Some([7; 16])));
         // A closed one whose file is in clear again needs none.
         share.unlock(None).unwrap();
-        assert_eq!(share.held(), Held::Open);
+        assert_eq!(share.held(), ShareAvailability::Open);
     }
 
     #[test]
@@ -510,7 +510,7 @@ mod tests {
         })
         .unwrap();
         let share = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((share.held(), share.witness()), (Held::Locked, Some([7; 16])));
+        assert_eq!((share.held(), share.witness()), (ShareAvailability::Locked, Some([7; 16])));
         share.unlock(Some(&passphrase)).unwrap();
     }
 
@@ -533,7 +533,7 @@ mod tests {
             }
         });
         let share = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((share.held(), share.witness()), (Held::Locked, Some([7; 16])));
+        assert_eq!((share.held(), share.witness()), (ShareAvailability::Locked, Some([7; 16])));
     }
 
     #[test]
@@ -639,7 +639,7 @@ mod tests {
             share.lock();
             share.unlock(None).unwrap();
             assert!(share.is_erased() && share.share().is_none());
-            assert_eq!((share.held(), share.witness()), (Held::Open, Some([7; 16])));
+            assert_eq!((share.held(), share.witness()), (ShareAvailability::Open, Some([7; 16])));
         }
     }
 }

@@ -13,14 +13,14 @@ use fairpost_proto::view::View;
 
 use super::revoked::revoked;
 use super::{Block, Decision, Exchange, State, decide, round};
-use crate::messages::signer::{NotSigned, signed_by};
+use crate::messages::signer::{SignerError, signed_by};
 
 /// The exchanges decided so far.
 pub trait Exchanges {
     type Error;
 
     /// How an exchange stands, if it was decided.
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<Standing>, Self::Error>;
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Self::Error>;
 
     /// Whether any certificate was revoked.
     fn has_revocations(&self) -> bool {
@@ -35,7 +35,7 @@ pub trait Exchanges {
 
 /// How a decided exchange stands: what its last round says, without the evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct ExchangeStatus {
     pub exchange: ExchangeId,
     /// The verdict, provisional until it has a token.
     pub verdict: Verdict,
@@ -46,7 +46,7 @@ pub struct Standing {
     pub round: Round,
 }
 
-impl From<&Exchange> for Standing {
+impl From<&Exchange> for ExchangeStatus {
     fn from(decided: &Exchange) -> Self {
         let Leaf { exchange, verdict, round, .. } = decided.leaf;
         Self { exchange, verdict, sequence: decided.sequence, place: decided.place, round }
@@ -85,9 +85,9 @@ pub enum Outcome {
 
 /// Why a whole entry changes nothing.
 #[derive(Debug, thiserror::Error)]
-pub enum Void {
+pub enum InvalidEntry {
     #[error("the entry's header: {0}")]
-    Head(#[from] NotSigned),
+    Head(#[from] SignerError),
     #[error("the entry has sequence {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
     #[error("the entry follows {found}, but the last entry's header is {expected}")]
@@ -98,7 +98,7 @@ pub enum Void {
 
 /// What an entry did.
 #[derive(Debug)]
-pub struct Applied {
+pub struct AppliedEntry {
     pub state: State,
     /// What became of each command, in order.
     pub outcomes: Vec<Outcome>,
@@ -109,7 +109,7 @@ pub struct Applied {
     pub nodes: Vec<(u8, u64, Digest)>,
 }
 
-/// Applies `entry`, at `index` of Raft's log, to the ledger at `state`. [`Void`] means that it changes nothing; the outer error,
+/// Applies `entry`, at `index` of Raft's log, to the ledger at `state`. [`InvalidEntry`] means that it changes nothing; the outer error,
 /// that the exchanges can't be read, and nothing is known.
 pub fn apply<E: Exchanges>(
     view: &View,
@@ -117,7 +117,7 @@ pub fn apply<E: Exchanges>(
     entry: &Entry,
     index: u64,
     exchanges: &E,
-) -> Result<Result<Applied, Void>, E::Error> {
+) -> Result<Result<AppliedEntry, InvalidEntry>, E::Error> {
     if let Err(void) = check_head(view, state, entry) {
         return Ok(Err(void));
     }
@@ -142,7 +142,7 @@ pub fn apply<E: Exchanges>(
     let Batch { mut state, decided, nodes, revocations, .. } = batch;
     let leaves = decided.iter().map(|exchange| exchange.leaf).collect();
     let block = state.close_with(index, leaves, revocations);
-    Ok(Ok(Applied { state, outcomes, block, exchanges: decided, nodes }))
+    Ok(Ok(AppliedEntry { state, outcomes, block, exchanges: decided, nodes }))
 }
 
 /// An entry that is being applied.
@@ -153,7 +153,7 @@ struct Batch<'a, E> {
     level: Level,
     state: State,
     /// What the entry has decided so far.
-    fresh: HashMap<ExchangeId, Standing>,
+    fresh: HashMap<ExchangeId, ExchangeStatus>,
     decided: Vec<Exchange>,
     nodes: Vec<(u8, u64, Digest)>,
     /// The certificates that the entry has revoked so far, and how.
@@ -247,26 +247,26 @@ impl<E: Exchanges> Batch<'_, E> {
             evidence: evidence.map(<[u8]>::to_vec),
             dropped: None,
         };
-        self.fresh.insert(leaf.exchange, Standing::from(&decided));
+        self.fresh.insert(leaf.exchange, ExchangeStatus::from(&decided));
         self.decided.push(decided);
         Outcome::Decided { verdict, sequence }
     }
 }
 
-fn check_head(view: &View, state: &State, entry: &Entry) -> Result<(), Void> {
+fn check_head(view: &View, state: &State, entry: &Entry) -> Result<(), InvalidEntry> {
     signed_by(view, &entry.head)?;
     let head = entry.head.payload();
     let (expected, found) = (state.sequence + 1, head.sequence);
     if expected != found {
-        return Err(Void::Sequence { expected, found });
+        return Err(InvalidEntry::Sequence { expected, found });
     }
     let (expected, found) = (state.head, head.previous);
     if expected != found {
-        return Err(Void::Previous { expected, found });
+        return Err(InvalidEntry::Previous { expected, found });
     }
     let (last, found) = (state.time, head.time);
     if found < last {
-        return Err(Void::Time { last, found });
+        return Err(InvalidEntry::Time { last, found });
     }
     Ok(())
 }

@@ -26,7 +26,7 @@
 //! - An entry that does not follow the last one changes nothing ([`apply()`]; `entries_must_follow_one_another`).
 
 mod apply;
-pub mod claims;
+pub mod epoch_claims;
 mod decide;
 pub mod metrics;
 mod rebuild;
@@ -35,15 +35,15 @@ mod revoked;
 pub mod round;
 #[cfg(test)]
 mod round_tests;
-pub mod tenure;
+pub mod epoch_ownership;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use apply::{Applied, Exchanges, Outcome, Standing, Void, apply};
-pub use claims::Claims;
+pub use apply::{AppliedEntry, Exchanges, Outcome, ExchangeStatus, InvalidEntry, apply};
+pub use epoch_claims::ClaimedExchanges;
 pub use decide::{Decision, decide};
-pub use rebuild::{Claim, Held, Progress, Rebuild, Root, Verified};
+pub use rebuild::{ClaimedPosition, LedgerPosition, Progress, Rebuild, LogRoot, VerifiedBlock};
 pub use record::{Block, Error, Exchange, State};
 pub(crate) use record::{read_place, read_time};
 pub use revoked::revoked;
-pub use tenure::{Closings, End, Owner, Ownership, Stage, Tenure, created};
+pub use epoch_ownership::{PreviousEpochState, EpochEnd, Owner, Ownership, HandoverStage, EpochOwnership, created};

@@ -9,11 +9,11 @@
 //! exchanges in the order of its leaves. An exchange may come without its signed bytes if they need not be kept any more: by the
 //! state's time, or by that of a later entry, which the sender had already.
 //!
-//! Who has a beginning of them already, of whatever snapshot, says so by [`Held`], and goes on from there ([`Rebuild::go_on`]).
+//! Who has a beginning of them already, of whatever snapshot, says so by [`LedgerPosition`], and goes on from there ([`Rebuild::resume_from`]).
 //!
 //! # Relies on
 //!
-//! The caller asks whether a quorum has signed the log that the state says to have ([`Rebuild::aim`]), before it takes
+//! The caller asks whether a quorum has signed the log that the state says to have ([`Rebuild::target_root`]), before it takes
 //! anything else; and, before it uses what came out, whether an honest member had the state's history. It sees to it that each
 //! exchange comes once for each round, from the first on, because nothing here grows with the ledger.
 //!
@@ -39,13 +39,13 @@ use super::{Block, Error, Exchange, State, read_place};
 
 /// A log as it stood after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Root {
+pub struct LogRoot {
     pub sequence: u64,
     pub size: u64,
     pub root: Digest,
 }
 
-impl From<&Block> for Root {
+impl From<&Block> for LogRoot {
     fn from(block: &Block) -> Self {
         Self { sequence: block.sequence, size: block.log_size, root: block.log_root }
     }
@@ -53,7 +53,7 @@ impl From<&Block> for Root {
 
 /// Up to where somebody has a ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct LedgerPosition {
     /// The last entry that is there,
     pub sequence: u64,
     /// its history ([`Block::history`]),
@@ -62,7 +62,7 @@ pub struct Held {
     pub exchanges: u32,
 }
 
-impl Held {
+impl LedgerPosition {
     /// As it is told to whoever sends the rest.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
@@ -87,8 +87,8 @@ impl Held {
 
 /// Where a snapshot says that everybody's ledger stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
-    /// When Raft's log was committed, and applied, up to this position ([`Applied::position`](crate::consensus::machine::Applied::position)),
+pub struct ClaimedPosition {
+    /// When Raft's log was committed, and applied, up to this position ([`AppliedEntry::position`](crate::consensus::machine::AppliedPosition::position)),
     pub position: Bytes,
     /// this was the last entry,
     pub sequence: u64,
@@ -119,8 +119,8 @@ impl Progress {
     }
 
     /// Up to where the records have come.
-    pub const fn held(&self) -> Held {
-        Held { sequence: self.last.0, history: self.led.1, exchanges: self.place }
+    pub const fn held(&self) -> LedgerPosition {
+        LedgerPosition { sequence: self.last.0, history: self.led.1, exchanges: self.place }
     }
 }
 
@@ -133,7 +133,7 @@ pub struct Rebuild {
 }
 
 /// A block that holds so far.
-pub struct Verified {
+pub struct VerifiedBlock {
     pub block: Block,
     /// The evidence log's nodes that it completed.
     pub nodes: Vec<(u8, u64, Digest)>,
@@ -158,7 +158,7 @@ impl Rebuild {
     }
 
     /// Goes on where other records have come to. Whether they belong to this ledger, the end will show.
-    pub fn go_on(&mut self, progress: Progress) {
+    pub fn resume_from(&mut self, progress: Progress) {
         self.progress = progress;
     }
 
@@ -173,8 +173,8 @@ impl Rebuild {
     }
 
     /// The log that the rest leads to.
-    pub fn aim(&self) -> Root {
-        Root { sequence: self.state.sequence, size: self.state.log.size(), root: self.state.log.root() }
+    pub fn target_root(&self) -> LogRoot {
+        LogRoot { sequence: self.state.sequence, size: self.state.log.size(), root: self.state.log.root() }
     }
 
     /// Takes the next block.
@@ -182,7 +182,7 @@ impl Rebuild {
     /// # Errors
     ///
     /// If it does not follow, or is not what it says.
-    pub fn block(&mut self, bytes: &[u8]) -> Result<Verified, Error> {
+    pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedBlock, Error> {
         let block = Block::parse(bytes)?;
         let (sequence, index, time) = self.progress.last;
         self.complete()?;
@@ -232,7 +232,7 @@ impl Rebuild {
         (self.progress.led, self.progress.raised) = ((block.head, history), block.raised);
         self.progress.awaited = block.leaves.iter().copied().collect();
         self.progress.place = 0;
-        Ok(Verified { block, nodes })
+        Ok(VerifiedBlock { block, nodes })
     }
 
     /// Takes the next exchange of the last block.
@@ -291,12 +291,12 @@ impl Rebuild {
     /// If something is missing.
     pub fn finish(self) -> Result<State, Error> {
         self.complete()?;
-        let found = Root {
+        let found = LogRoot {
             sequence: self.progress.last.0,
             size: self.progress.log.size(),
             root: self.progress.log.root(),
         };
-        let expected = self.aim();
+        let expected = self.target_root();
         // Without any entry there is no time either.
         if expected != found || self.progress.last.2 != self.state.time {
             return Err(wrong(format!(

@@ -6,7 +6,7 @@
 //! has in the applied log. The leaf is
 //!
 //! 1. that of the certificate of the highest round among them, if there is one, only its round changed; else
-//! 2. the leaf that `f + 1` of them have [inherited](crate::epochs::closing) from an earlier epoch, likewise; else
+//! 2. the leaf that `f + 1` of them have [inherited](crate::epochs::state_transfer) from an earlier epoch, likewise; else
 //! 3. Released, if `f + 1` of them first saw a receipt in time; its time is the (f+1)-th earliest of these; else
 //! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if deadline and
 //!    grace have passed. Its time is the (f+1)-th earliest of the statements' clocks; else
@@ -40,7 +40,7 @@ use fairpost_proto::round::Statement;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::{self, Certificate};
 
-use crate::messages::signer::{NotSigned, signed_by};
+use crate::messages::signer::{SignerError, signed_by};
 
 /// Why a round is not opened.
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +59,7 @@ pub enum Error {
     #[error("statement {place} is out of order: its signer {found} must come after {before}")]
     Order { place: usize, before: KeyId, found: KeyId },
     #[error("statement {place}: {source}")]
-    Signer { place: usize, source: NotSigned },
+    Signer { place: usize, source: SignerError },
     #[error("statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for {expected}")]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
     #[error("statement {place} is for round {found}, expected {expected}")]
@@ -87,7 +87,7 @@ impl Error {
     /// one does.
     pub const fn is_lie(&self) -> bool {
         match self {
-            Self::Signer { source, .. } => !matches!(source, NotSigned::Epoch { .. }),
+            Self::Signer { source, .. } => !matches!(source, SignerError::Epoch { .. }),
             Self::Statement { .. }
             | Self::Certificate { .. }
             | Self::Exchange { .. }
@@ -140,7 +140,7 @@ pub fn open(
             .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
     };
     let time = match choose(&known, expires, view.quorum().f()) {
-        Choice::Certified(certified) => {
+        RoundDecision::Certified(certified) => {
             let handed_in = leaf(certified.verdict, certified.time);
             let (expected, found) =
                 ((certified.nro, certified.evidence), (handed_in.nro, handed_in.evidence));
@@ -150,12 +150,12 @@ pub fn open(
             check(&handed_in)?;
             return Ok(handed_in);
         }
-        Choice::Released(time) => {
+        RoundDecision::Released(time) => {
             let released = leaf(Verdict::Released, time);
             check(&released)?;
             return Ok(released);
         }
-        Choice::Unreleased(time) => time,
+        RoundDecision::Unreleased(time) => time,
     };
     for verdict in [Verdict::Withdrawn, Verdict::Refused] {
         let leaf = leaf(verdict, time);
@@ -175,7 +175,7 @@ pub fn open(
 
 /// What a statement says, without its signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct StatementContent {
     /// The leaf of the highest certificate that its author holds.
     pub certified: Option<Leaf>,
     /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
@@ -186,7 +186,7 @@ pub struct Known {
     pub clock: Timestamp,
 }
 
-impl Known {
+impl StatementContent {
     pub fn of(view: &View, statement: &Statement) -> Self {
         let Statement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&Certificate| {
@@ -200,7 +200,7 @@ impl Known {
 
 /// What the statements of a quorum decide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum RoundDecision {
     /// The leaf of the highest certificate, with another round.
     Certified(Leaf),
     Released(Timestamp),
@@ -209,17 +209,17 @@ pub enum Choice {
 }
 
 /// The choice that is in the statements of a quorum, for terms that expire at `expires`.
-pub fn choose(stated: &[Known], expires: Timestamp, f: usize) -> Choice {
+pub fn choose(stated: &[StatementContent], expires: Timestamp, f: usize) -> RoundDecision {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
-        return Choice::Certified(certified);
+        return RoundDecision::Certified(certified);
     }
     // If an earlier epoch can have made a token, every honest member has inherited its leaf.
     let inherited =
         || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: Round::FIRST, ..leaf });
     if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
-        return Choice::Certified(leaf);
+        return RoundDecision::Certified(leaf);
     }
     let earliest = |times: Vec<Timestamp>| {
         let mut times = times;
@@ -228,10 +228,10 @@ pub fn choose(stated: &[Known], expires: Timestamp, f: usize) -> Choice {
     };
     let in_time = stated.iter().filter_map(|stated| stated.receipt).filter(|seen| *seen < expires);
     if let Some(time) = earliest(in_time.collect()) {
-        return Choice::Released(time);
+        return RoundDecision::Released(time);
     }
     // A quorum has more than f members.
-    Choice::Unreleased(
+    RoundDecision::Unreleased(
         earliest(stated.iter().map(|stated| stated.clock).collect()).unwrap_or(Timestamp::EPOCH),
     )
 }
@@ -242,12 +242,12 @@ fn statements(
     exchange: ExchangeId,
     round: Round,
     statements: &[Vec<u8>],
-) -> Result<Vec<Known>, Error> {
+) -> Result<Vec<StatementContent>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
     if needed != found {
         return Err(Error::Count { needed, found });
     }
-    let (mut before, mut stated): (Option<KeyId>, Vec<Known>) = (None, Vec::with_capacity(needed));
+    let (mut before, mut stated): (Option<KeyId>, Vec<StatementContent>) = (None, Vec::with_capacity(needed));
     for (place, bytes) in statements.iter().enumerate() {
         let signed =
             Signed::<Statement>::parse(bytes).map_err(|source| Error::Statement { place, source })?;
@@ -267,7 +267,7 @@ fn statement(
     round: Round,
     place: usize,
     signed: &Signed<Statement>,
-) -> Result<Known, Error> {
+) -> Result<StatementContent, Error> {
     let statement = signed.payload();
     signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
     let (expected, found) = (exchange, statement.exchange);
@@ -278,7 +278,7 @@ fn statement(
     if expected != found {
         return Err(Error::Round { place, expected, found });
     }
-    let known = Known::of(view, statement);
+    let known = StatementContent::of(view, statement);
     if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
         certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
     }

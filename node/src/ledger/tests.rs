@@ -11,7 +11,7 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use proptest::prelude::*;
 
 use super::*;
-use crate::messages::signer::NotSigned;
+use crate::messages::signer::SignerError;
 use crate::testing::{LIFETIME, World, after};
 
 /// A ledger in memory.
@@ -38,8 +38,8 @@ impl Exchanges for Memory {
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<Standing>, Infallible> {
-        Ok(self.exchanges.get(exchange).map(Standing::from))
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Infallible> {
+        Ok(self.exchanges.get(exchange).map(ExchangeStatus::from))
     }
 }
 
@@ -49,7 +49,7 @@ impl Memory {
     }
 
     /// Applies an entry's bytes.
-    pub(crate) fn apply(&mut self, world: &World, entry: &[u8]) -> Result<Vec<Outcome>, Void> {
+    pub(crate) fn apply(&mut self, world: &World, entry: &[u8]) -> Result<Vec<Outcome>, InvalidEntry> {
         let entry = Entry::parse(entry).unwrap();
         let Ok(applied) = apply(&world.view, &self.state, &entry, self.blocks.len() as u64 + 1, self);
         let applied = applied?;
@@ -186,15 +186,15 @@ fn entries_must_follow_one_another() {
         world.entry(0, &other, after(11), &command)
     };
     let again = with(&|state| state.sequence = 0);
-    assert!(matches!(ledger.apply(&world, &again), Err(Void::Sequence { expected: 2, found: 1 })));
+    assert!(matches!(ledger.apply(&world, &again), Err(InvalidEntry::Sequence { expected: 2, found: 1 })));
     let elsewhere = with(&|state| state.head = Digest::of(b"another head"));
-    assert!(matches!(ledger.apply(&world, &elsewhere), Err(Void::Previous { .. })));
+    assert!(matches!(ledger.apply(&world, &elsewhere), Err(InvalidEntry::Previous { .. })));
     let back = world.entry(0, &state, after(9), &command);
-    assert!(matches!(ledger.apply(&world, &back), Err(Void::Time { .. })));
+    assert!(matches!(ledger.apply(&world, &back), Err(InvalidEntry::Time { .. })));
     let mut stranger = World::new();
     stranger.identities[0] = ed25519_dalek::SigningKey::from_bytes(&[77; 32]);
     let foreign = stranger.entry(0, &state, after(11), &command);
-    assert!(matches!(ledger.apply(&world, &foreign), Err(Void::Head(NotSigned::NoMember(_)))));
+    assert!(matches!(ledger.apply(&world, &foreign), Err(InvalidEntry::Head(SignerError::NoMember(_)))));
     assert_eq!(ledger.state.log.root(), before);
     let follows = world.entry(3, &state, after(10), &command);
     assert!(ledger.apply(&world, &follows).is_ok(), "any member may lead, and time may stand still");

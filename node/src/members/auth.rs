@@ -7,7 +7,7 @@
 //! # Guarantees
 //!
 //! Only a certificate with a binding that the identity key of a member (or operator) signed passes for that member (or
-//! operator): [`Gate::member`], [`Gate::operator`], [`Gate::caller`], [`Gate::operator_alone`].
+//! operator): [`Authenticator::member`], [`Authenticator::operator`], [`Authenticator::caller`], [`Authenticator::operator_alone`].
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use tonic::{Request, Status};
 
 /// Tells members and operators from everybody else.
 #[derive(Clone)]
-pub struct Gate(Arc<ArcSwap<Roster>>);
+pub struct Authenticator(Arc<ArcSwap<Roster>>);
 
 struct Roster {
     members: Vec<(KeyId, VerifyingKey)>,
@@ -50,7 +50,7 @@ impl Roster {
     }
 }
 
-impl Gate {
+impl Authenticator {
     pub fn new(view: &View) -> Self {
         let operators = &view.constitution().operators;
         Self(Roster::new(view.members(), operators, format!("epoch {}", view.epoch())))

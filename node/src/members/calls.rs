@@ -30,11 +30,11 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::debug;
 
-use super::queues::{self, Ask, Cast, Forward};
-use super::{Called, EraNews, Hears, Members, wire};
-use crate::host::spans::Parent;
-use crate::ledger::Claim;
-use crate::messages::{Answer, CertificateBundle, EVIDENCE, Given, NoShare, Received, TOKENS, TokenCopy};
+use super::queues::{self, ShareQuery, OutgoingVote, ForwardedCommand};
+use super::{CallFuture, LogResetStatus, VoteReceiver, Members, wire};
+use crate::host::trace_spans::RemoteParent;
+use crate::ledger::ClaimedPosition;
+use crate::messages::{StatementReply, CertificateBundle, EVIDENCE, ShareReply, NoShare, ReceivedVote, TOKENS, TokenCopy};
 
 /// How long a call to a member may take.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -57,16 +57,16 @@ struct Member {
     tokens: TokensClient<EpochChannel>,
     admin: AdminClient<EpochChannel>,
     consensus: ConsensusClient<Channel>,
-    commands: mpsc::Sender<Forward>,
-    votes: mpsc::Sender<Cast>,
+    commands: mpsc::Sender<ForwardedCommand>,
+    votes: mpsc::Sender<OutgoingVote>,
     sequences: mpsc::Sender<u64>,
-    shares: mpsc::Sender<Ask>,
+    shares: mpsc::Sender<ShareQuery>,
 }
 
 pub struct MemberClients {
     index: u16,
     members: Vec<Member>,
-    hears: Arc<ArcSwapOption<Box<dyn Hears>>>,
+    hears: Arc<ArcSwapOption<Box<dyn VoteReceiver>>>,
 }
 
 impl MemberClients {
@@ -107,7 +107,7 @@ impl MemberClients {
     }
 
     /// Where answers with votes go.
-    pub fn answer_to(&self, hears: impl Hears) {
+    pub fn answer_to(&self, hears: impl VoteReceiver) {
         self.hears.store(Some(Arc::new(Box::new(hears))));
     }
 
@@ -154,20 +154,20 @@ impl MemberClients {
     pub async fn forward(&self, leader: u16, command: &Command) -> Result<CommandResult, String> {
         let member = self.members.get(usize::from(leader)).ok_or("the leader is not a member")?;
         let (answer, receiver) = oneshot::channel();
-        let forward = Forward { command: command.to_bytes(), parent: Parent::current(), answer };
+        let forward = ForwardedCommand { command: command.to_bytes(), parent: RemoteParent::current(), answer };
         member.commands.try_send(forward).map_err(|_| "too many commands are queued for the leader")?;
         receiver.await.map_err(|_| "the call ended without an answer")?
     }
 }
 
 /// A connection all of whose calls are for one epoch.
-pub type EpochChannel = InterceptedService<Channel, ForEpoch>;
+pub type EpochChannel = InterceptedService<Channel, EpochInterceptor>;
 
 /// Names the epoch in each call.
 #[derive(Clone, Copy)]
-pub struct ForEpoch(u32);
+pub struct EpochInterceptor(u32);
 
-impl Interceptor for ForEpoch {
+impl Interceptor for EpochInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         request.metadata_mut().insert(FOR_EPOCH, self.0.into());
         Ok(request)
@@ -175,7 +175,7 @@ impl Interceptor for ForEpoch {
 }
 
 pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
-    InterceptedService::new(channel, ForEpoch(epoch))
+    InterceptedService::new(channel, EpochInterceptor(epoch))
 }
 
 /// A connection to a member, and to nobody else.
@@ -235,9 +235,9 @@ pub(crate) fn describe(status: &Status) -> String {
 }
 
 impl Members for MemberClients {
-    fn cast(&self, votes: Vec<Received>) {
+    fn cast(&self, votes: Vec<ReceivedVote>) {
         for (member, index) in self.others() {
-            if member.votes.try_send(Cast::Votes(votes.clone())).is_err() {
+            if member.votes.try_send(OutgoingVote::Votes(votes.clone())).is_err() {
                 debug!(index, "the queue of votes for a member is full: dropping some, which it will request later");
             }
         }
@@ -246,7 +246,7 @@ impl Members for MemberClients {
     fn acknowledge(&self, acknowledgements: Vec<Signed<Acknowledgement>>) {
         for (member, _) in self.others() {
             // Whoever misses them asks.
-            let _ = member.votes.try_send(Cast::Acknowledgements(acknowledgements.clone()));
+            let _ = member.votes.try_send(OutgoingVote::Acknowledgements(acknowledgements.clone()));
         }
     }
 
@@ -257,7 +257,7 @@ impl Members for MemberClients {
         }
     }
 
-    fn newest(&self, member: u16) -> Called<Option<Vec<u8>>> {
+    fn newest(&self, member: u16) -> CallFuture<Option<Vec<u8>>> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
             let request = timed(TIMEOUT, GetNewestRequest {});
@@ -276,7 +276,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> Called<Answer> {
+    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<StatementReply> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
             let (exchange, round) = (exchange.as_bytes().to_vec(), round.get());
@@ -289,13 +289,13 @@ impl Members for MemberClients {
                     Ok(Command::Party(demand)) => Some(demand),
                     _ => None,
                 });
-            Ok(Answer { statement, evidence: evidence.collect() })
+            Ok(StatementReply { statement, evidence: evidence.collect() })
         })
     }
 
-    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, Given> {
+    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
         let (answer, receiver) = oneshot::channel();
-        let ask = Ask { exchange, parent: Parent::current(), answer };
+        let ask = ShareQuery { exchange, parent: RemoteParent::current(), answer };
         let queue = self.of(member, |member| &member.shares);
         Box::pin(async move {
             let none = |problem: &str| NoShare::None(problem.to_owned());
@@ -307,7 +307,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn hand_over(&self, member: u16, handed: CertificateBundle) -> BoxFuture<'static, Given> {
+    fn hand_over(&self, member: u16, handed: CertificateBundle) -> BoxFuture<'static, ShareReply> {
         let client = self.of(member, |member| &member.peer);
         let request = timed(TIMEOUT, wire::hand_over(&handed));
         Box::pin(async move {
@@ -316,7 +316,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn hand_in(&self, member: u16, copies: Vec<TokenCopy>) -> Called<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<TokenCopy>) -> CallFuture<()> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
             let tokens = copies.iter().map(wire::token).collect();
@@ -325,7 +325,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> Called<Vec<TokenCopy>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<TokenCopy>> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
             let exchanges = exchanges.iter().map(|exchange| exchange.as_bytes().to_vec()).collect();
@@ -336,7 +336,7 @@ impl Members for MemberClients {
         })
     }
 
-    fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<Received>> {
+    fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
         let request = GetVotesRequest { sequences: vec![sequence], ..GetVotesRequest::default() };
         let answers = self.ask_all(&request);
         Box::pin(async move {
@@ -345,24 +345,24 @@ impl Members for MemberClients {
         })
     }
 
-    fn committed(&self, claim: Claim) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: ClaimedPosition) -> BoxFuture<'static, usize> {
         let (position, history) = (claim.position.to_vec(), claim.history.as_bytes().to_vec());
         let request = GetVotesRequest { sequences: vec![], position, last: claim.sequence, history };
         let answers = self.ask_all(&request);
         Box::pin(async move { answers.await.iter().filter(|answer| answer.committed).count() })
     }
 
-    fn heal(&self, member: u16, news: EraNews) -> Called<EraNews> {
+    fn heal(&self, member: u16, news: LogResetStatus) -> CallFuture<LogResetStatus> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
-            let EraNews { era, call, start } = news;
+            let LogResetStatus { era, call, start } = news;
             let request = timed(TIMEOUT, HealRequest { era, call, start });
             let HealResponse { era, call, start } = answered(TIMEOUT, client?.heal(request)).await?;
-            Ok(EraNews { era, call, start })
+            Ok(LogResetStatus { era, call, start })
         })
     }
 
-    fn compare(&self, member: u16, heads: Vec<Signed<Head>>) -> Called<Vec<Signed<Head>>> {
+    fn compare(&self, member: u16, heads: Vec<Signed<Head>>) -> CallFuture<Vec<Signed<Head>>> {
         let client = self.of(member, |member| &member.peer);
         Box::pin(async move {
             let heads = heads.iter().map(|head| head.bytes().to_vec()).collect();

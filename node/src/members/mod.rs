@@ -19,23 +19,23 @@ use fairpost_proto::round::Acknowledgement;
 use futures::future::BoxFuture;
 
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
-use crate::ledger::Claim;
-use crate::messages::{Answer, CertificateBundle, Given, NoShare, Received, TokenCopy};
+use crate::ledger::ClaimedPosition;
+use crate::messages::{StatementReply, CertificateBundle, ShareReply, NoShare, ReceivedVote, TokenCopy};
 
 /// Whoever takes in what members say of entries.
-pub trait Hears: Send + Sync + 'static {
-    fn hear_votes(&self, member: u16, votes: Vec<Received>);
+pub trait VoteReceiver: Send + Sync + 'static {
+    fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>);
     fn hear_acknowledgements(&self, member: u16, acknowledgements: Vec<Signed<Acknowledgement>>);
 }
 
 /// What a member answers; an error says why there is no answer, for the log.
-pub type Called<T> = BoxFuture<'static, Result<T, String>>;
+pub type CallFuture<T> = BoxFuture<'static, Result<T, String>>;
 
 const UNREACHED: &str = "not reached";
 
-/// What members tell each other of the log's eras ([`crate::recovery::healing`]).
+/// What members tell each other of the log's eras ([`crate::recovery::log_reset`]).
 #[derive(Clone, Debug, Default)]
-pub struct EraNews {
+pub struct LogResetStatus {
     /// The era that runs at the member.
     pub era: u32,
     /// Its call for another, signed; empty if it does not call.
@@ -47,7 +47,7 @@ pub struct EraNews {
 /// The other members, by their indices. What a method does by itself is what comes about where nobody is reached.
 pub trait Members: Send + Sync + 'static {
     /// Sends votes to all others. May drop them: whoever misses them asks.
-    fn cast(&self, votes: Vec<Received>) {
+    fn cast(&self, votes: Vec<ReceivedVote>) {
         drop(votes);
     }
 
@@ -57,13 +57,13 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// Asks these members for the votes that they have on an entry, and for the acknowledgements of its leaves; answers come
-    /// to whoever [`Hears`] them.
+    /// to whoever [`VoteReceiver`] them.
     fn ask(&self, members: Vec<u16>, sequence: u64) {
         let _ = (members, sequence);
     }
 
     /// The object with the highest number that a member holds of this one's; none if it holds none.
-    fn newest(&self, member: u16) -> Called<Option<Vec<u8>>> {
+    fn newest(&self, member: u16) -> CallFuture<Option<Vec<u8>>> {
         let _ = member;
         unreached()
     }
@@ -76,63 +76,63 @@ pub trait Members: Send + Sync + 'static {
     }
 
     /// A member's statement for a round of an exchange, with the evidence that it has.
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> Called<Answer> {
+    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<StatementReply> {
         let _ = (member, exchange, round);
         unreached()
     }
 
-    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, Given> {
+    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
         let _ = (member, exchange);
         Box::pin(ready(Err(NoShare::None(UNREACHED.to_owned()))))
     }
 
     /// Hands a member what it lacks for its share; gives that.
-    fn hand_over(&self, member: u16, bundle: CertificateBundle) -> BoxFuture<'static, Given> {
+    fn hand_over(&self, member: u16, bundle: CertificateBundle) -> BoxFuture<'static, ShareReply> {
         let _ = (member, bundle);
         Box::pin(ready(Err(NoShare::None(UNREACHED.to_owned()))))
     }
 
-    fn hand_in(&self, member: u16, copies: Vec<TokenCopy>) -> Called<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<TokenCopy>) -> CallFuture<()> {
         let _ = (member, copies);
         unreached()
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> Called<Vec<TokenCopy>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<TokenCopy>> {
         let _ = (member, exchanges);
         unreached()
     }
 
     /// The votes that the others hold on an entry, as they came.
-    fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<Received>> {
+    fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
         let _ = sequence;
         Box::pin(ready(Vec::new()))
     }
 
     /// How many of the others say that this is so by their own log and ledger.
-    fn committed(&self, claim: Claim) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: ClaimedPosition) -> BoxFuture<'static, usize> {
         drop(claim);
         Box::pin(ready(0))
     }
 
     /// Tells a member of eras, and gives what it tells.
-    fn heal(&self, member: u16, news: EraNews) -> Called<EraNews> {
+    fn heal(&self, member: u16, news: LogResetStatus) -> CallFuture<LogResetStatus> {
         let _ = (member, news);
         unreached()
     }
 
     /// What a member has, or had, in the places of these heads, where it is something else.
-    fn compare(&self, member: u16, heads: Vec<Signed<Head>>) -> Called<Vec<Signed<Head>>> {
+    fn compare(&self, member: u16, heads: Vec<Signed<Head>>) -> CallFuture<Vec<Signed<Head>>> {
         let _ = (member, heads);
         unreached()
     }
 }
 
-fn unreached<T: Send + 'static>() -> Called<T> {
+fn unreached<T: Send + 'static>() -> CallFuture<T> {
     Box::pin(ready(Err(UNREACHED.to_owned())))
 }
 
 #[cfg(test)]
-pub(crate) struct Nobody;
+pub(crate) struct NoMembers;
 
 #[cfg(test)]
-impl Members for Nobody {}
+impl Members for NoMembers {}

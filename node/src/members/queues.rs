@@ -22,9 +22,9 @@ use tracing::debug;
 
 use super::calls::EpochChannel;
 use super::calls::{TIMEOUT, answered, describe, timed, within};
-use super::{Hears, wire};
-use crate::host::spans::{self, Parent};
-use crate::messages::{Gift, Given, NoShare, Received};
+use super::{VoteReceiver, wire};
+use crate::host::trace_spans::{self, RemoteParent};
+use crate::messages::{ShareOrToken, ShareReply, NoShare, ReceivedVote};
 
 /// How many votes go in one message.
 const VOTES: usize = 1024;
@@ -41,26 +41,26 @@ const ORDERING: Duration = Duration::from_secs(4);
 /// How long shares may come that were asked for with one call: a member that signs many has a queue.
 const ALL_SHARES: Duration = Duration::from_secs(6);
 
-pub(super) struct Ask {
+pub(super) struct ShareQuery {
     pub(super) exchange: ExchangeId,
-    pub(super) parent: Option<Parent>,
-    pub(super) answer: oneshot::Sender<Given>,
+    pub(super) parent: Option<RemoteParent>,
+    pub(super) answer: oneshot::Sender<ShareReply>,
 }
 
-pub(super) enum Cast {
-    Votes(Vec<Received>),
+pub(super) enum OutgoingVote {
+    Votes(Vec<ReceivedVote>),
     Acknowledgements(Vec<Signed<Acknowledgement>>),
 }
 
 /// A command on its way to whoever leads.
-pub(super) struct Forward {
+pub(super) struct ForwardedCommand {
     pub(super) command: Vec<u8>,
-    pub(super) parent: Option<Parent>,
+    pub(super) parent: Option<RemoteParent>,
     pub(super) answer: oneshot::Sender<Result<CommandResult, String>>,
 }
 
 /// Casts what is queued over a stream that stays open: a call of its own for each vote would cost more than the vote.
-pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<Cast>) {
+pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<OutgoingVote>) {
     while let Some(first) = queue.recv().await {
         let (sender, receiver) = mpsc::channel(1);
         let open = client.cast_votes(ReceiverStream::new(receiver));
@@ -70,8 +70,8 @@ pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::
             loop {
                 while let Some(cast) = next.take() {
                     match cast {
-                        Cast::Votes(more) => votes.extend(more),
-                        Cast::Acknowledgements(more) => acknowledgements.extend(more),
+                        OutgoingVote::Votes(more) => votes.extend(more),
+                        OutgoingVote::Acknowledgements(more) => acknowledgements.extend(more),
                     }
                     if votes.len() < VOTES && acknowledgements.len() < VOTES {
                         next = queue.try_recv().ok();
@@ -108,7 +108,7 @@ pub(super) async fn ask(
     mut client: PeerClient<EpochChannel>,
     member: u16,
     mut queue: mpsc::Receiver<u64>,
-    hears: Arc<arc_swap::ArcSwapOption<Box<dyn Hears>>>,
+    hears: Arc<arc_swap::ArcSwapOption<Box<dyn VoteReceiver>>>,
 ) {
     while let Some(first) = queue.recv().await {
         let mut sequences = BTreeSet::from([first]);
@@ -152,7 +152,7 @@ async fn gather<T>(queue: &mut mpsc::Receiver<T>, most: usize) -> Vec<T> {
     gathered
 }
 
-pub(super) async fn forward(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<Forward>) {
+pub(super) async fn forward(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<ForwardedCommand>) {
     loop {
         let mut batch = gather(&mut queue, COMMANDS).await;
         if batch.is_empty() {
@@ -169,7 +169,7 @@ pub(super) async fn forward(client: PeerClient<EpochChannel>, mut queue: mpsc::R
 }
 
 /// Commands in order, in parts that are not too large for one call.
-fn parts(batch: Vec<Forward>) -> Vec<Vec<Forward>> {
+fn parts(batch: Vec<ForwardedCommand>) -> Vec<Vec<ForwardedCommand>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for forward in batch {
         bytes += forward.command.len();
@@ -185,7 +185,7 @@ fn parts(batch: Vec<Forward>) -> Vec<Vec<Forward>> {
     parts
 }
 
-async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<Forward>) {
+async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<ForwardedCommand>) {
     let (mut commands, mut parents, mut answers) = (Vec::new(), Vec::new(), Vec::new());
     for forward in batch {
         commands.push(forward.command);
@@ -193,7 +193,7 @@ async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<Forward>
         answers.push(forward.answer);
     }
     let mut request = timed(ORDERING, ForwardRequest { commands });
-    spans::attach(request.metadata_mut(), parents);
+    trace_spans::attach(request.metadata_mut(), parents);
     let answer = answered(ORDERING, client.forward(request)).await;
     let mut results = answer.map(|answer| answer.results.into_iter());
     for answer in answers {
@@ -206,7 +206,7 @@ async fn forward_batch(mut client: PeerClient<EpochChannel>, batch: Vec<Forward>
     }
 }
 
-pub(super) async fn collect(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<Ask>) {
+pub(super) async fn collect(client: PeerClient<EpochChannel>, mut queue: mpsc::Receiver<ShareQuery>) {
     loop {
         let asks = gather(&mut queue, BATCH).await;
         if asks.is_empty() {
@@ -217,9 +217,9 @@ pub(super) async fn collect(client: PeerClient<EpochChannel>, mut queue: mpsc::R
     }
 }
 
-async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<Ask>) {
+async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<ShareQuery>) {
     // Several may ask for the same share.
-    let mut waiting: HashMap<Vec<u8>, Vec<Ask>> = HashMap::new();
+    let mut waiting: HashMap<Vec<u8>, Vec<ShareQuery>> = HashMap::new();
     for ask in asks {
         waiting.entry(ask.exchange.as_bytes().to_vec()).or_default().push(ask);
     }
@@ -235,12 +235,12 @@ async fn collect_batch(client: PeerClient<EpochChannel>, asks: Vec<Ask>) {
 /// Answers asks as their shares come; what is left has no answer.
 async fn collect_shares(
     mut client: PeerClient<EpochChannel>,
-    waiting: &mut HashMap<Vec<u8>, Vec<Ask>>,
+    waiting: &mut HashMap<Vec<u8>, Vec<ShareQuery>>,
 ) -> Result<(), Status> {
     let exchanges = waiting.keys().cloned().collect();
     let parents = waiting.values().flatten().filter_map(|ask| ask.parent.clone());
     let mut request = timed(TIMEOUT, GetSharesRequest { exchanges });
-    spans::attach(request.metadata_mut(), parents);
+    trace_spans::attach(request.metadata_mut(), parents);
     let mut answers = client.get_shares(request).await?.into_inner();
     while let Some(answer) = answers.message().await? {
         for result in answer.shares {
@@ -254,7 +254,7 @@ async fn collect_shares(
 }
 
 /// What a member gives, as it comes in.
-pub(super) fn read_share(result: &ShareResult) -> Given {
+pub(super) fn read_share(result: &ShareResult) -> ShareReply {
     let bytes = if result.token.is_empty() { &result.share } else { &result.token };
     if bytes.is_empty() {
         return Err(NoShare::Nothing);
@@ -263,9 +263,9 @@ pub(super) fn read_share(result: &ShareResult) -> Given {
     let other = || NoShare::None(format!("verdict {}, expected 1 to 4", result.verdict));
     let verdict = verdict.ok_or_else(other)?;
     let gift = if result.token.is_empty() {
-        Share::parse(bytes).map(Gift::Share)
+        Share::parse(bytes).map(ShareOrToken::Share)
     } else {
-        Token::parse(bytes).map(Gift::Token)
+        Token::parse(bytes).map(ShareOrToken::Token)
     };
     let malformed =
         |error: threshold::Error| NoShare::Malformed { bytes: bytes.clone(), problem: error.to_string() };
@@ -322,9 +322,9 @@ mod tests {
         let client = PeerClient::new(crate::members::calls::for_epoch(client, 0));
 
         let (answer, forwarded) = oneshot::channel();
-        let forward = forward_batch(client.clone(), vec![Forward { command: vec![], parent: None, answer }]);
+        let forward = forward_batch(client.clone(), vec![ForwardedCommand { command: vec![], parent: None, answer }]);
         let (answer, share) = oneshot::channel();
-        let ask = Ask { exchange: ExchangeId::new([1; 32]), parent: None, answer };
+        let ask = ShareQuery { exchange: ExchangeId::new([1; 32]), parent: None, answer };
         let both = async { tokio::join!(forward, collect_batch(client, vec![ask])) };
         timeout(3 * ALL_SHARES, both).await.expect("they end in time");
         // gRPC's own limit ends a call whose answer begins too late, as on a busy machine.

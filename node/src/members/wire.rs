@@ -11,7 +11,7 @@ use fairpost_proto::vote::Certificate;
 use tonic::Status;
 
 use super::error;
-use crate::messages::{CertificateBundle, Received, TokenCopy};
+use crate::messages::{CertificateBundle, ReceivedVote, TokenCopy};
 
 /// Of how many entries the votes are read from disk for one answer. They are proved and signed anew: that takes a thread its time.
 pub(crate) const OLD: usize = 64;
@@ -19,16 +19,16 @@ pub(crate) const OLD: usize = 64;
 /// The most heads that are compared at a time.
 pub(crate) const HEADS: usize = 64;
 
-pub(crate) fn ballot_vote(received: Received) -> BallotVote {
+pub(crate) fn ballot_vote(received: ReceivedVote) -> BallotVote {
     BallotVote { vote: received.vote.bytes().to_vec(), leaves: received.leaves }
 }
 
 /// A vote as it comes in: well-formed, not yet checked.
-pub(crate) fn received(vote: BallotVote) -> Result<Received, Status> {
+pub(crate) fn received(vote: BallotVote) -> Result<ReceivedVote, Status> {
     let malformed = |fault: String| error::bad_field("votes", "malformed", fault);
     bounded("votes.leaves", vote.leaves.len(), entry::MAX_COMMANDS / 8)?;
     let signed = Signed::parse(&vote.vote).map_err(|fault| malformed(fault.to_string()))?;
-    Ok(Received { vote: signed, leaves: vote.leaves })
+    Ok(ReceivedVote { vote: signed, leaves: vote.leaves })
 }
 
 /// An acknowledgement as it comes in: well-formed, not yet checked.
@@ -46,7 +46,7 @@ pub(crate) fn hand_over(handed: &CertificateBundle) -> HandOverRequest {
 }
 
 /// What is handed over, as it comes in: it holds.
-pub(crate) fn handed(view: &View, message: HandOverRequest) -> Result<CertificateBundle, Status> {
+pub(crate) fn received_bundle(view: &View, message: HandOverRequest) -> Result<CertificateBundle, Status> {
     let HandOverRequest { certificate, nro, evidence, acknowledgements } = message;
     bounded("acknowledgements", acknowledgements.len(), Quorum::MAX_SERVERS)?;
     let certificate = Certificate::parse(&certificate)

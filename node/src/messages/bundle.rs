@@ -4,7 +4,7 @@
 //!
 //! Votes count in a server's own log. A leader that lies can leave a server with a log in which others' votes count for nothing, for good; and
 //! its share may be needed, so that the sender gets what the recipient has. So whoever collects shares, and has too few, hands the certificate to the
-//! members that have none, or one of an earlier round with another verdict ([`crate::witness::collect`]), with the NRO and the evidence that the leaf names, and
+//! members that have none, or one of an earlier round with another verdict ([`crate::witness::collect_shares`]), with the NRO and the evidence that the leaf names, and
 //! in a later round the acknowledgements of a quorum. The member checks them, has them on disk, and gives its share by the same rule as always
 //! ([`rules::may_share`](crate::witness::rules::may_share)), on the certificate of the latest round that it has. Its ledger, its votes and its promises stay as
 //! they are.
@@ -35,7 +35,7 @@ use fairpost_proto::round::Acknowledgement;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::{self, Certificate};
 
-use super::signer::{NotSigned, signed_by};
+use super::signer::{SignerError, signed_by};
 
 /// How long the own log gets to have a certificate that is handed over: then nothing is kept twice.
 pub const OWN: Duration = Duration::from_millis(100);
@@ -51,7 +51,7 @@ pub enum Error {
     #[error("the acknowledgement by {0} does not match this quorum certificate")]
     Acknowledgement(KeyId),
     #[error("an acknowledgement: {0}")]
-    Signer(#[from] NotSigned),
+    Signer(#[from] SignerError),
     #[error("{found} members have acknowledged the quorum certificate, but {needed} are required")]
     NotAcknowledged { needed: usize, found: usize },
 }

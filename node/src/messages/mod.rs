@@ -18,17 +18,17 @@ pub const TOKENS: usize = 500;
 pub const EVIDENCE: usize = 64;
 
 #[derive(Clone, Debug)]
-pub struct Received {
+pub struct ReceivedVote {
     pub vote: Signed<Vote>,
     /// The leaves that it is said to be for, as bytes.
     pub leaves: Vec<u8>,
 }
 
 /// What a member gives of its share of a token, and for which verdict.
-pub type Given = Result<(Verdict, Gift), NoShare>;
+pub type ShareReply = Result<(Verdict, ShareOrToken), NoShare>;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Gift {
+pub enum ShareOrToken {
     Share(Share),
     /// The token: it has it already.
     Token(Token),
@@ -54,7 +54,7 @@ pub struct TokenCopy {
 
 /// A member's statement for a round, and the evidence that it has.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct StatementReply {
     pub statement: Signed<Statement>,
     pub evidence: Vec<Demand>,
 }

@@ -8,13 +8,13 @@ use fairpost_proto::view::{Member, View};
 use fairpost_proto::vote::Vote;
 
 /// What members sign names its cluster and its view's epoch.
-pub trait OfView: Payload<Signer = KeyId> {
+pub trait EpochScoped: Payload<Signer = KeyId> {
     fn view(&self) -> (ClusterId, u32);
 }
 
 macro_rules! of_view {
     ($($payload:ty),*) => {$(
-        impl OfView for $payload {
+        impl EpochScoped for $payload {
             fn view(&self) -> (ClusterId, u32) {
                 (self.cluster, self.epoch)
             }
@@ -26,7 +26,7 @@ of_view!(Vote, Acknowledgement, Statement, Head);
 
 /// Why something was not signed by a member of this view.
 #[derive(Debug, thiserror::Error)]
-pub enum NotSigned {
+pub enum SignerError {
     #[error("it belongs to cluster {found}, expected {expected}")]
     Cluster { expected: ClusterId, found: ClusterId },
     #[error("it belongs to epoch {found}, expected {expected}")]
@@ -38,19 +38,19 @@ pub enum NotSigned {
 }
 
 /// The member of this view whose signature this claims to bear.
-pub fn author<'v, P: OfView>(view: &'v View, signed: &Signed<P>) -> Result<(u16, &'v Member), NotSigned> {
+pub fn author<'v, P: EpochScoped>(view: &'v View, signed: &Signed<P>) -> Result<(u16, &'v Member), SignerError> {
     let (cluster, epoch) = signed.payload().view();
     if cluster != view.cluster() {
-        return Err(NotSigned::Cluster { expected: view.cluster(), found: cluster });
+        return Err(SignerError::Cluster { expected: view.cluster(), found: cluster });
     }
     if epoch != view.epoch() {
-        return Err(NotSigned::Epoch { expected: view.epoch(), found: epoch });
+        return Err(SignerError::Epoch { expected: view.epoch(), found: epoch });
     }
-    view.member_by_key(*signed.signer()).ok_or_else(|| NotSigned::NoMember(*signed.signer()))
+    view.member_by_key(*signed.signer()).ok_or_else(|| SignerError::NoMember(*signed.signer()))
 }
 
 /// The same, if the signature holds: the member's index.
-pub fn signed_by<P: OfView>(view: &View, signed: &Signed<P>) -> Result<u16, NotSigned> {
+pub fn signed_by<P: EpochScoped>(view: &View, signed: &Signed<P>) -> Result<u16, SignerError> {
     let (index, member) = author(view, signed)?;
     signed.verify(&member.identity)?;
     Ok(index)
@@ -68,12 +68,12 @@ mod tests {
         let honest = world.vote(2, 7, |_| {});
         assert_eq!(of(&honest).unwrap(), 2);
         let cluster = of(&world.vote(2, 7, |vote| vote.cluster = ClusterId::new([9; 32])));
-        assert!(matches!(cluster, Err(NotSigned::Cluster { .. })), "{cluster:?}");
+        assert!(matches!(cluster, Err(SignerError::Cluster { .. })), "{cluster:?}");
         let epoch = of(&world.vote(2, 7, |vote| vote.epoch = 1));
-        assert!(matches!(epoch, Err(NotSigned::Epoch { expected: 0, found: 1 })), "{epoch:?}");
+        assert!(matches!(epoch, Err(SignerError::Epoch { expected: 0, found: 1 })), "{epoch:?}");
         let forged = of(&Signed::sign(*honest.payload(), world.key(2), &world.identities[3]));
-        assert!(matches!(forged, Err(NotSigned::Signature(_))), "{forged:?}");
+        assert!(matches!(forged, Err(SignerError::Signature(_))), "{forged:?}");
         let stranger = of(&Signed::sign(*honest.payload(), KeyId::new([9; 32]), &world.identities[3]));
-        assert!(matches!(stranger, Err(NotSigned::NoMember(_))), "{stranger:?}");
+        assert!(matches!(stranger, Err(SignerError::NoMember(_))), "{stranger:?}");
     }
 }

@@ -6,18 +6,18 @@
 //! Raft's log, and tells all of them that it is committed. Nothing false leaves the cluster by that, but the members can't go
 //! on together: whoever is alone follows nobody any more, and the others may lack its vote.
 //!
-//! 1. **Notice.** What does not follow is told by [`Signs`]; the witness compares what the others have signed, asks those that have signed
+//! 1. **Notice.** What does not follow is told by [`ForkSignals`]; the witness compares what the others have signed, asks those that have signed
 //!    more, and finds that more than `f` of them have another log (`witness::branch`).
 //! 2. **Plan** ([`plan`]). The entry is written down, synced, to which this node goes back: the last of whose log a quorum has signed
 //!    the root. Nobody can take that from it. The ledger is synced before, so that the entry is there whatever happens. The node
 //!    stops, and its process starts anew. If a snapshot takes the ledger's place meanwhile, nothing is left to go back from; and if a quorum
 //!    signs the log after a later entry, it must not go back behind that ([`planned`]).
-//! 3. **Go back** ([`go_back`]), before Raft starts. What the ledger has behind that entry is undone; its blocks and its evidence
+//! 3. **Go back** ([`truncate_fork`]), before Raft starts. What the ledger has behind that entry is undone; its blocks and its evidence
 //!    go to the witness store, which forgets nothing; and Raft's log is cut off there. That is done step by step, from the end on: whoever
 //!    made the branch may have shown more than memory holds.
 //! 4. **Follow.** The leader sends what this node lacks, as to any that was away. It signs by the same rules as before, and
 //!    no log that is not longer than any that it has signed.
-//! 5. **Hand in** ([`hand_in`]) the evidence of the branch again, as far as the ledger has no verdict on it; and what opened the
+//! 5. **Hand in** ([`resubmit`]) the evidence of the branch again, as far as the ledger has no verdict on it; and what opened the
 //!    branch's later rounds, as far as the ledger does not have those rounds. Whoever promised the round after such a one states nothing
 //!    for it any more: without it there might never be enough statements again. An exchange whose evidence is refused by then, like a receipt
 //!    whose deadline has passed, expires as soon as it can: without its leaf the log might be too short for this node to sign, for long.
@@ -37,7 +37,7 @@
 //!
 //! - Each step is on disk before the next, and can be done again: a crash in between changes nothing
 //!   (`a_node_goes_back_whenever_it_is_killed`).
-//! - However long a branch is, only so much of it is in memory at a time ([`go_back`]; `what_a_node_leaves_at_a_time_is_bounded`).
+//! - However long a branch is, only so much of it is in memory at a time ([`truncate_fork`]; `what_a_node_leaves_at_a_time_is_bounded`).
 //! - No certificate, receipt, first-seen time, vote, promise or token is forgotten, and what was cut off goes on convicting
 //!   its author (`what_was_in_a_branch_that_was_left_is_still_there`, `what_was_cut_off_still_convicts`).
 //! - Each exchange of the branch comes into the log again; as expired, if its own evidence is refused by then
@@ -46,8 +46,8 @@
 //! - A round that was opened in a branch is opened again (`a_round_that_was_opened_in_a_branch_alone_is_opened_again`), also if the ledger is lost
 //!   before this node goes back (`what_opened_a_round_is_kept_by_who_promises_the_next`).
 
-mod commands;
-pub mod heads;
+mod operator_commands;
+pub mod equivocation;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,9 +70,9 @@ use crate::consensus::LogStore;
 use crate::host::clock;
 use crate::ledger::{Exchanges as _, round};
 use crate::store::Ledger;
-use crate::witness::store::{Left, Store};
+use crate::witness::store::{TruncatedEntry, Store};
 
-pub use crate::witness::Signs;
+pub use crate::witness::ForkSignals;
 
 /// About how many bytes of a branch are left at a time.
 pub(super) const STEP: usize = 8 << 20;
@@ -101,11 +101,11 @@ pub enum Error {
 }
 
 /// The last entries of a branch, and where a node stands once it has left them.
-pub(crate) struct Step {
+pub(crate) struct TruncationStep {
     /// The ledger's last entry then.
     pub(crate) to: u64,
     /// What there was behind it, the last entry first.
-    pub(crate) left: Vec<Left>,
+    pub(crate) left: Vec<TruncatedEntry>,
     /// The position in Raft's log, as the ledger stores it.
     pub(crate) position: Bytes,
 }
@@ -117,7 +117,7 @@ pub(crate) fn step(
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
-) -> Result<Step, Error> {
+) -> Result<TruncationStep, Error> {
     let purged = || Error::Purged { to, missing: "an entry of the forked branch" };
     let held = |sequence| {
         let (left, is_whole) = held(to, sequence, view, ledger, log)?;
@@ -125,7 +125,7 @@ pub(crate) fn step(
     };
     let (last, left) = newest(to, most, ledger, held)?;
     let (_, position) = end(last, ledger, log)?;
-    Ok(Step { to: last, left, position })
+    Ok(TruncationStep { to: last, left, position })
 }
 
 /// What there is of the last entries behind `to`, the last one first: about `most` bytes, or one entry. And which is the last one without them.
@@ -133,8 +133,8 @@ pub(crate) fn newest(
     to: u64,
     most: usize,
     ledger: &Ledger,
-    held: impl Fn(u64) -> Result<Left, Error>,
-) -> Result<(u64, Vec<Left>), Error> {
+    held: impl Fn(u64) -> Result<TruncatedEntry, Error>,
+) -> Result<(u64, Vec<TruncatedEntry>), Error> {
     let (mut left, mut bytes, mut last) = (Vec::new(), 0_usize, ledger.state().sequence);
     while last > to {
         let entry = held(last)?;
@@ -166,7 +166,7 @@ pub(crate) fn held(
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
-) -> Result<(Left, bool), Error> {
+) -> Result<(TruncatedEntry, bool), Error> {
     let purged = |missing| Error::Purged { to, missing };
     let block = ledger.block(sequence)?.ok_or_else(|| purged("a block of the forked branch"))?;
     let seen = log.first_seen(block.index)?.unwrap_or(block.time);
@@ -182,8 +182,8 @@ pub(crate) fn held(
         later.filter_map(|leaf| round::opening(view, leaf, entry)).collect()
     };
     let openings = entry.as_ref().map(open).unwrap_or_default();
-    let commands = entry.map(|entry| commands::of(view, entry)).unwrap_or_default();
-    Ok((Left { block, seen, exchanges, openings, commands }, is_whole))
+    let commands = entry.map(|entry| operator_commands::of(view, entry)).unwrap_or_default();
+    Ok((TruncatedEntry { block, seen, exchanges, openings, commands }, is_whole))
 }
 
 /// Has it on disk that this node goes back to the ledger's entry `to` when it starts again, and that entry as well.
@@ -200,7 +200,7 @@ pub async fn plan(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error>
 pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result<Option<u64>, Error> {
     let Some(to) = log.planned()? else { return Ok(None) };
     let stands = match ledger.position()? {
-        Some(position) => ledger.taken().max(witness.vouched()) <= to && !log.begins_behind(position)?,
+        Some(position) => ledger.taken().max(witness.checkpoint()) <= to && !log.is_purged_after(position)?,
         None => false,
     };
     if !stands {
@@ -211,18 +211,18 @@ pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result
 
 /// Goes back to the ledger's entry `to`, as planned; gives how many entries were cut off from Raft's log. If what it takes is not
 /// here any more, nothing was changed; if a disk fails, the next start goes on from there.
-pub async fn go_back(
+pub async fn truncate_fork(
     to: u64,
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
     witness: &Store,
 ) -> Result<usize, Error> {
-    go_back_by(STEP, to, view, ledger, log, witness).await
+    truncate_fork_in_steps(STEP, to, view, ledger, log, witness).await
 }
 
 /// The same, by steps of about `most` bytes.
-pub(crate) async fn go_back_by(
+pub(crate) async fn truncate_fork_in_steps(
     most: usize,
     to: u64,
     view: &View,
@@ -243,7 +243,7 @@ pub(crate) async fn go_back_by(
         "truncating a forked evidence log: undoing entries that no quorum signed, and resubmitting their requests"
     );
     loop {
-        let Step { to: last, left, position } = step(to, most, view, ledger, log)?;
+        let TruncationStep { to: last, left, position } = step(to, most, view, ledger, log)?;
         witness.leave(&left).await?;
         ledger.undo(last, position).await?;
         if last == to {
@@ -255,7 +255,7 @@ pub(crate) async fn go_back_by(
 }
 
 /// Takes what was left through the cluster.
-pub trait Orders: Clone + Send + Sync + 'static {
+pub trait Resubmitter: Clone + Send + Sync + 'static {
     /// Has it ordered, as whoever leads says; it takes as long as it takes. The error says why it will never be.
     fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>>;
     /// Waits until an exchange with this deadline can expire, whoever leads.
@@ -267,15 +267,15 @@ pub trait Orders: Clone + Send + Sync + 'static {
 /// Resubmits the evidence of the branches that this node left, and the evidence it inherits, until each exchange has a
 /// verdict; if the evidence is refused, it submits the expiry. It also resubmits the operators' orders of those
 /// branches, and what opened later rounds in them until the ledger has these rounds.
-pub async fn hand_in(
+pub async fn resubmit(
     view: Arc<View>,
     ledger: Ledger,
     witness: Store,
-    orders: impl Orders,
+    orders: impl Resubmitter,
 ) -> Result<(), Error> {
     counter!("fairpost_branches_left_total").absolute(witness.times_left()?);
     tokio::try_join!(
-        commands::hand_in(&view, &ledger, &witness, &orders),
+        operator_commands::resubmit(&view, &ledger, &witness, &orders),
         demands(&ledger, &witness, &orders),
         openings(&ledger, &witness, &orders),
     )?;
@@ -292,7 +292,7 @@ struct Turn {
     expires: Option<Timestamp>,
 }
 
-async fn demands(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Result<(), Error> {
+async fn demands(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -> Result<(), Error> {
     let mut due = BTreeSet::new();
     for exchange in witness.all_left()? {
         if ledger.standing(&exchange)?.is_none() {
@@ -334,7 +334,7 @@ async fn take(
     turn: Turn,
     ledger: Ledger,
     witness: Store,
-    orders: impl Orders,
+    orders: impl Resubmitter,
 ) -> Result<(Turn, Option<Turn>), Error> {
     let Turn { exchange, expires, .. } = turn;
     if let Some(deadline) = expires {
@@ -357,7 +357,7 @@ async fn bring_in(
     exchange: ExchangeId,
     demand: Demand,
     ledger: &Ledger,
-    orders: &impl Orders,
+    orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
     let deadline = Signed::<Nro>::parse(&demand.nro).ok().map(|nro| nro.payload().terms.expires);
     match order(&exchange, demand, ledger, orders).await? {
@@ -382,7 +382,7 @@ async fn expire(
     exchange: ExchangeId,
     nro: Vec<u8>,
     ledger: &Ledger,
-    orders: &impl Orders,
+    orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
     let demand = Demand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
@@ -412,7 +412,7 @@ async fn order(
     exchange: &ExchangeId,
     demand: Demand,
     ledger: &Ledger,
-    orders: &impl Orders,
+    orders: &impl Resubmitter,
 ) -> Result<Handed, Error> {
     if let Ok(Err(problem)) = timeout(PLACE, orders.bring_in(demand)).await {
         return Ok(Handed::Refused(problem));
@@ -428,7 +428,7 @@ async fn order(
 }
 
 /// Each opening waits for the round before it. Who else has it, or opens that round by other statements, may be faster.
-async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Result<(), Error> {
+async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -> Result<(), Error> {
     let mut due = witness.left_openings()?;
     let mut changed = ledger.watch();
     while !due.is_empty() {

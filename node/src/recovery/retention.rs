@@ -30,9 +30,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-use crate::host::halt::halted;
-use crate::host::{beat, clock};
-use crate::ledger::{Exchanges as _, Standing};
+use crate::host::shutdown::halted;
+use crate::host::{ticker, clock};
+use crate::ledger::{Exchanges as _, ExchangeStatus};
 use crate::store::{Erasure, Ledger};
 use crate::witness;
 
@@ -81,7 +81,7 @@ impl Service {
                     warn!(%error, "failed to erase deleted evidence from the database files");
                     sleep(RETRY.min(self.pause())).await;
                 }
-                sleep_until(beat::next(EVERY)).await;
+                sleep_until(ticker::next(EVERY)).await;
             };
             tokio::select! {
                 () = halted(&mut stop) => return,
@@ -159,7 +159,7 @@ impl Service {
                     let (mut due, kept) = (Vec::new(), ledger.kept_from()?);
                     for (exchange, deadline) in deadlines.found {
                         // What came after the ledger had dropped its own is not come by again above.
-                        let is_over = |last: &Standing| last.sequence < kept;
+                        let is_over = |last: &ExchangeStatus| last.sequence < kept;
                         if deadline.plus(retention) <= now
                             && ledger.standing(&exchange)?.as_ref().is_none_or(is_over)
                         {

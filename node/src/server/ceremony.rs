@@ -14,30 +14,30 @@ use super::files::load_identity;
 use super::options::{incoming, raft_options, server};
 use super::{DRAIN, Error};
 use crate::api::admission::Admission;
-use crate::api::admission::layer::Arrivals;
-use crate::api::auth::Gate;
+use crate::api::admission::layer::ArrivalLimiter;
+use crate::api::auth::Authenticator;
 use crate::api::raft::{RaftService, RaftTransport};
 use crate::ceremony::finish::{finish, remove_log};
-use crate::ceremony::machine::Log;
-use crate::ceremony::member::{self, Finished};
+use crate::ceremony::state_machine::CeremonyMachine;
+use crate::ceremony::participant::{self, CeremonyResult};
 use crate::ceremony::peers::Peers;
-use crate::ceremony::service::{CeremonyService, Orderer, Others, Stage};
-use crate::ceremony::{Paths, kept, read_proposal};
+use crate::ceremony::service::{CeremonyService, MessageProposer, PeerLinks, Stage};
+use crate::ceremony::{Paths, state_file, read_proposal};
 use crate::config::{Config, credential};
 use crate::consensus::{self, Electorate};
 use crate::host::clock;
-use crate::host::notify::Manager;
+use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys;
 use crate::keys::load_credentials;
 use crate::members::calls::{connect, consensus_client};
-use crate::store::{self, Folder, Memory, Store, Writer};
+use crate::store::{self, DataDir, MemoryBudget, Store, Writer};
 
 /// Takes part until the ceremony is done; gives `false` if `stop` came first.
 pub(super) async fn run(
     config: &Config,
     paths: &Paths,
     listener: TcpListener,
-    manager: &Manager,
+    manager: &SystemdNotifier,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<bool, Error> {
     if credential::is(&config.share) {
@@ -54,22 +54,22 @@ pub(super) async fn run(
     let (halt, halted) = watch::channel(false);
     // Before there is a cluster, the proposal stands for it.
     let group = ClusterId::new(*proposal.digest().as_bytes());
-    let owner = store::Identity { node: config.name.clone(), cluster: group };
-    let folder = match Folder::open(&paths.log, &owner) {
+    let owner = store::DataDirOwner { node: config.name.clone(), cluster: group };
+    let folder = match DataDir::open(&paths.log, &owner) {
         Err(store::Error::OtherCluster { found, .. }) => {
             warn!(proposal = %found, "the cluster proposal was replaced: discarding the state of its key ceremony");
             remove_log(paths)?;
-            Folder::open(&paths.log, &owner)?
+            DataDir::open(&paths.log, &owner)?
         }
         opened => opened?,
     };
-    let database = folder.database(Store::Log, consensus::LogStore::COLUMNS, &Memory::default())?;
+    let database = folder.database(Store::Log, consensus::LogStore::COLUMNS, &MemoryBudget::default())?;
     let on_error = fatal.clone();
     let (writer, thread) = Writer::start(database.clone(), Store::Log, move |error| {
         on_error.send_replace(Some(error.to_string()));
     })?;
     // Its log is kept whole: nobody purges it.
-    let keep = consensus::Keep::default();
+    let keep = consensus::LogRetention::default();
     let stored = consensus::LogStore::open(database, writer.clone(), Arc::new(clock::now), keep)?;
 
     let members = proposal.members().iter();
@@ -77,17 +77,17 @@ pub(super) async fn run(
     let transport = RaftTransport::new(group, clients.collect::<Result<_, _>>()?);
     let electorate = Electorate::of_proposal(&proposal, Arc::clone(&identity));
     let formed = electorate.members();
-    let log = Log::new(&proposal, approved);
+    let log = CeremonyMachine::new(&proposal, approved);
     let options = raft_options(index, config, proposal.quorum(), proposal.draft().parameters.skew);
     let raft = consensus::start(options, electorate, stored, Arc::new(log.clone()), transport).await?;
     raft.initialize(formed).await?;
 
     let peers = Arc::new(Peers::new(&proposal, index, &credentials)?);
-    let orderer = Orderer::new(raft.clone(), log.clone(), Arc::clone(&peers) as Arc<dyn Others>);
+    let orderer = MessageProposer::new(raft.clone(), log.clone(), Arc::clone(&peers) as Arc<dyn PeerLinks>);
     let passing_on = tokio::spawn(orderer.clone().pass_on());
     let (losing, lost) = watch::channel(None);
-    let kept = kept::File::new(paths.kept.clone());
-    let taking_part = member::take_part(member::Options {
+    let kept = state_file::StateFile::new(paths.kept.clone());
+    let taking_part = participant::take_part(participant::Options {
         index,
         identity,
         log,
@@ -97,9 +97,9 @@ pub(super) async fn run(
         lost: losing,
     });
 
-    let gate = Gate::of_proposal(&proposal);
+    let gate = Authenticator::of_proposal(&proposal);
     let incoming = incoming(futures::stream::iter([listener]), &credentials, &config.limits, &gate)?;
-    let arrivals = Arrivals::new(Admission::new(&config.limits), gate.clone(), &config.limits);
+    let arrivals = ArrivalLimiter::new(Admission::new(&config.limits), gate.clone(), &config.limits);
     let (_, health) = crate::telemetry::health::reporter().await;
     let router = server(&config.limits)
         .layer(arrivals)
@@ -140,7 +140,7 @@ pub(super) async fn run(
         }),
     };
     let made = match ended {
-        Ok(Some(Finished { state, kept })) => {
+        Ok(Some(CeremonyResult { state, kept })) => {
             let (config, paths) = (config.clone(), paths.clone());
             let finishing =
                 tokio::task::spawn_blocking(move || finish(&config, &paths, &state, kept.as_ref()));

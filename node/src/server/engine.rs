@@ -12,35 +12,35 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, warn};
 
-use super::disks::Disks;
+use super::databases::Databases;
 use super::files::{load_identity, load_share, load_trust};
 use super::host::Host;
-use super::{Error, RAFT_STOPPED, Stopped, describe_metrics};
-use crate::api::engines::Serving;
+use super::{Error, RAFT_STOPPED, StopReason, describe_metrics};
+use crate::api::epoch_engines::ActiveEngine;
 use crate::ceremony::Paths;
 use crate::config::Config;
 use crate::consensus;
-use crate::epochs::known::at_own_epoch;
-use crate::keys::{self, Held, Passphrase};
+use crate::epochs::epoch_files::at_own_epoch;
+use crate::keys::{self, ShareAvailability, Passphrase};
 use crate::recovery::fork;
-use crate::store::Folder;
-use crate::telemetry::{Gauges, Life, Own, Running, Verdicts};
+use crate::store::DataDir;
+use crate::telemetry::{Gauges, Lifecycle, LocalStatus, RunningState, Verdicts};
 
 pub(super) struct Engine {
     pub(super) config: Config,
-    pub(super) serving: Arc<Serving>,
-    pub(super) own: Own,
+    pub(super) serving: Arc<ActiveEngine>,
+    pub(super) own: LocalStatus,
     pub(super) since: Instant,
     index: u16,
     verdicts: Verdicts,
     /// Whether probes, metrics and the service manager describe this engine.
     is_current: Arc<AtomicBool>,
-    disks: Disks,
+    disks: Databases,
     log: consensus::LogStore,
     tasks: Tasks,
     signals: Signals,
     /// Why it has ended by itself without a failure.
-    restart: Option<Stopped>,
+    restart: Option<StopReason>,
 }
 
 /// By what the parts of an engine end it.
@@ -108,7 +108,7 @@ impl Engine {
         Level::new(found).ok_or(Error::Level { found })?;
         let (index, _) = load_identity(&config, view.members(), &config.trust)?;
         let share = load_share(&config, view, &Paths::new(&config))?;
-        if let Some(passphrase) = passphrase.filter(|_| share.held() == Held::Locked) {
+        if let Some(passphrase) = passphrase.filter(|_| share.held() == ShareAvailability::Locked) {
             share.unlock(Some(&passphrase))?;
         }
         keys::expect_data(&config, share.as_ref())?;
@@ -121,7 +121,7 @@ impl Engine {
             halt: watch::Sender::default(),
             fatal: signals.fatal.clone(),
         };
-        let disks = Disks::open(&config, view, &host.memory, &signals.fatal)?;
+        let disks = Databases::open(&config, view, &host.memory, &signals.fatal)?;
         let setting =
             Setting { host, config: &config, trust: &trust, index, disks: &disks, signals: &signals };
         let core = Box::pin(core::start(&setting, share, &mut tasks)).await?;
@@ -157,7 +157,7 @@ impl Engine {
         self.is_current.store(is_current, Ordering::Relaxed);
         if is_current {
             host.shown.metrics().show(&self.tasks.gauges);
-            host.shown.is(Life::Running(Box::new(Running::new(
+            host.shown.is(Lifecycle::Running(Box::new(RunningState::new(
                 self.index,
                 self.own.clone(),
                 self.verdicts.clone(),
@@ -190,17 +190,17 @@ impl Engine {
             return;
         }
         if *signals.begins_era.borrow() {
-            self.restart = Some(Stopped::ToGoBack);
+            self.restart = Some(StopReason::TruncateFork);
         } else if let Some(to) = truncates {
             match fork::plan(to, ledger, &self.log).await {
-                Ok(()) => self.restart = Some(Stopped::ToGoBack),
+                Ok(()) => self.restart = Some(StopReason::TruncateFork),
                 Err(error) => {
                     let problem = format!("failed to record where to truncate the forked log: {error}");
                     signals.fatal.send_replace(Some(problem));
                 }
             }
         } else {
-            self.restart = Some(Stopped::ToUseRoom);
+            self.restart = Some(StopReason::DiskWasFull);
         }
     }
 
@@ -210,7 +210,7 @@ impl Engine {
     }
 
     /// Transfers the leadership, so that nobody waits for an election when this process ends.
-    pub(super) async fn give_up_lead(&self) {
+    pub(super) async fn transfer_leadership(&self) {
         if self.serving.contact.view.quorum().majority() > 1 {
             self.serving.contact.consensus.retire().await;
         }
@@ -222,12 +222,12 @@ impl Engine {
     }
 
     /// Lives as long as anything has the engine's ledger open.
-    pub(super) fn directory(&self) -> Weak<Folder> {
+    pub(super) fn directory(&self) -> Weak<DataDir> {
         Arc::downgrade(&self.disks.folder)
     }
 
     /// Stops all parts, and closes the databases.
-    pub(super) async fn close(mut self) -> Result<Stopped, Error> {
+    pub(super) async fn close(mut self) -> Result<StopReason, Error> {
         self.halt();
         let problem = self.signals.fatal.borrow().clone();
         if let Some(problem) = &problem {
@@ -240,10 +240,10 @@ impl Engine {
         let closed = self.disks.close().await;
         if full && space.has_reserve() {
             warn!("the disk is full: restarting with the reserved disk space");
-            return Ok(Stopped::ToUseRoom);
+            return Ok(StopReason::DiskWasFull);
         }
         closed?;
-        problem.map_or(Ok(self.restart.unwrap_or(Stopped::Asked)), |problem| Err(Error::Fatal(problem)))
+        problem.map_or(Ok(self.restart.unwrap_or(StopReason::Asked)), |problem| Err(Error::Fatal(problem)))
     }
 }
 
@@ -254,6 +254,6 @@ struct Setting<'a> {
     trust: &'a Arc<fairpost_proto::trust::Trust>,
     /// This member's index in the view.
     index: u16,
-    disks: &'a Disks,
+    disks: &'a Databases,
     signals: &'a Signals,
 }

@@ -7,7 +7,7 @@ use fairpost_proto::ids::KeyId;
 use fairpost_proto::level::Level;
 use fairpost_proto::trust;
 
-use crate::recovery::{era, fork};
+use crate::recovery::{apply_log_reset, fork};
 use crate::{consensus, epochs, keys, members, store, telemetry, witness};
 
 /// Why a node does not start, or stopped.
@@ -48,7 +48,7 @@ pub enum Error {
     #[error(transparent)]
     Joining(#[from] epochs::joining::Error),
     #[error("the stored state of other epochs: {0}")]
-    Epochs(#[from] epochs::known::Error),
+    Epochs(#[from] epochs::epoch_files::Error),
     #[error("the history store: {0}")]
     History(#[from] crate::history::Error),
     #[error(transparent)]
@@ -62,7 +62,7 @@ pub enum Error {
     #[error(transparent)]
     Fork(#[from] fork::Error),
     #[error(transparent)]
-    Era(#[from] era::Error),
+    Era(#[from] apply_log_reset::Error),
     #[error("consensus: {0}")]
     Consensus(#[from] consensus::Error),
     #[error(transparent)]

@@ -13,7 +13,7 @@ use tracing::error;
 use super::Error;
 use crate::ceremony;
 use crate::config::Config;
-use crate::keys::{self, Held, KeySource, NoShare, ShareFile};
+use crate::keys::{self, ShareAvailability, KeySource, NoShare, ShareFile};
 
 pub(super) fn load_trust(config: &Config) -> Result<Trust, Error> {
     let path = &config.trust;
@@ -77,7 +77,7 @@ pub(super) fn load_share(
     if let Err(problem) = ShareFile::sweep(&config.share) {
         error!(%problem, "failed to destroy temporary copies of the key share that a crash may have left");
     }
-    if let (Held::Locked, Some(path)) = (share.held(), &config.passphrase) {
+    if let (ShareAvailability::Locked, Some(path)) = (share.held(), &config.passphrase) {
         let opened = keys::read_passphrase(path).and_then(|passphrase| share.unlock(Some(&passphrase)));
         if let Err(problem) = opened {
             error!(%problem, "the key share remains locked");
@@ -115,7 +115,7 @@ mod tests {
         ShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         fs::copy(&config.share, file(".share.toml.new-0123456789abcdef")).unwrap();
         let share = load_share(&config, &world.view, &ceremony::Paths::new(&config)).unwrap();
-        assert_eq!(share.held(), Held::Open);
+        assert_eq!(share.held(), ShareAvailability::Open);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 
@@ -130,7 +130,7 @@ mod tests {
         fs::copy(&config.share, &left).unwrap();
         fs::write(&config.share, [0; 100]).unwrap();
         let share = load_share(&config, &world.view, &ceremony::Paths::new(&config)).unwrap();
-        assert_eq!(share.held(), Held::Nothing);
+        assert_eq!(share.held(), ShareAvailability::Nothing);
         ShareFile::open(&left, &world.view, "n1").unwrap();
     }
 }

@@ -32,41 +32,41 @@ use super::files::{load_identity, load_trust, read_identity};
 use super::listeners::bind;
 use super::options::{incoming, server};
 use crate::api::admission::Admission;
-use crate::api::admission::layer::Arrivals;
+use crate::api::admission::layer::ArrivalLimiter;
 use crate::api::audit::AuditService;
-use crate::api::auth::Gate;
-use crate::api::calls::Calls;
+use crate::api::auth::Authenticator;
+use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
-use crate::api::engines::Engines;
+use crate::api::epoch_engines::Engines;
 use crate::api::epochs::EpochService;
 use crate::api::exchange::router::ExchangeRouter;
 use crate::api::history::HistoryService;
-use crate::api::revoked::RevocationsService;
+use crate::api::revocation_status::RevocationsService;
 use crate::config::Config;
-use crate::epochs::joining::{self, Due};
-use crate::epochs::known::at_own_epoch;
-use crate::epochs::successor::Succession;
+use crate::epochs::joining::{self, JoinStage};
+use crate::epochs::epoch_files::at_own_epoch;
+use crate::epochs::next_epoch::SharedEpochState;
 use crate::history;
 use crate::host::drain::Drain;
-use crate::host::notify::Manager;
+use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys::{TlsFile, load_credentials};
-use crate::store::Memory;
+use crate::store::MemoryBudget;
 use crate::telemetry::{self, health};
 
 pub(super) struct Host {
     /// Has the member's configuration and identity.
-    pub(super) succession: Arc<Succession>,
+    pub(super) succession: Arc<SharedEpochState>,
     pub(super) credentials: Credentials,
     pub(super) tls: TlsFile,
-    pub(super) memory: Memory,
+    pub(super) memory: MemoryBudget,
     pub(super) admission: Arc<Admission>,
     pub(super) drain: Drain,
     /// Admits the members of all engines here, and the operators of the newest view.
-    pub(super) gate: Gate,
+    pub(super) gate: Authenticator,
     pub(super) engines: Engines,
     pub(super) history: history::Handle,
     pub(super) newest: watch::Receiver<Arc<Trust>>,
-    pub(super) manager: Manager,
+    pub(super) manager: SystemdNotifier,
     pub(super) shown: telemetry::Handle,
     pub(super) reporter: HealthReporter,
     pub(super) started: Instant,
@@ -79,16 +79,16 @@ impl Host {
     /// Reads who the member is, takes its port and opens its history. Nothing is served yet.
     pub(super) async fn open(
         config: Config,
-        manager: Manager,
+        manager: SystemdNotifier,
         shown: telemetry::Handle,
         started: Instant,
     ) -> Result<Self, Error> {
         let (trust, identity) = match joining::due(&config)? {
-            Due::Change(trust) => (trust, Arc::new(read_identity(&config.identity)?)),
-            Due::Epoch(trust, change) => {
+            JoinStage::Change(trust) => (trust, Arc::new(read_identity(&config.identity)?)),
+            JoinStage::Epoch(trust, change) => {
                 (trust, load_identity(&config, change.change().next().members(), &config.proposal)?.1)
             }
-            Due::Nothing => {
+            JoinStage::Nothing => {
                 let trust = load_trust(&config)?;
                 let own = at_own_epoch(&config.data, trust.clone())?;
                 (trust, load_identity(&config, own.view().members(), &config.trust)?.1)
@@ -96,7 +96,7 @@ impl Host {
         };
         let credentials = load_credentials(&config.tls, &config.name, &identity.verifying_key())?;
         let listener = bind(config.listen)?;
-        let (gate, memory) = (Gate::new(trust.view()), Memory::default());
+        let (gate, memory) = (Authenticator::new(trust.view()), MemoryBudget::default());
         let (learns, newest) = watch::channel(Arc::new(trust));
         let history = history::Handle::open(history::Options {
             data: config.data.clone(),
@@ -108,7 +108,7 @@ impl Host {
         let (reporter, health) = health::reporter().await;
         let (listeners, accepted) = mpsc::unbounded_channel();
         let _ = listeners.send(listener);
-        let succession = Arc::new(Succession::new(config.clone(), Arc::clone(&identity)));
+        let succession = Arc::new(SharedEpochState::new(config.clone(), Arc::clone(&identity)));
         succession.ports.lock().insert(config.listen.port());
         Ok(Self {
             succession,
@@ -155,7 +155,7 @@ impl Host {
         let limits = &self.config().limits;
         let incoming =
             incoming(UnboundedReceiverStream::new(listeners), &self.credentials, limits, &self.gate)?;
-        let arrivals = Arrivals::new(Arc::clone(&self.admission), self.gate.clone(), limits);
+        let arrivals = ArrivalLimiter::new(Arc::clone(&self.admission), self.gate.clone(), limits);
         tasks.spawn(self.tls.clone().reload_on_hangup());
         tasks.spawn(crate::api::metrics::sample(
             incoming.connections(),
@@ -163,11 +163,11 @@ impl Host {
             Arc::clone(&self.admission),
         ));
         let router = server(limits)
-            .layer(Calls::new(&[fairpost_api::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET]))
+            .layer(CallMetricsLayer::new(&[fairpost_api::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET]))
             .layer(arrivals)
             .add_routes(self.add_services(with_reflection(routes)?, halted));
         let mut halted = halted.clone();
-        let ends = async move { crate::host::halt::halted(&mut halted).await };
+        let ends = async move { crate::host::shutdown::halted(&mut halted).await };
         Ok(Box::pin(router.serve_with_incoming_shutdown(incoming, ends)))
     }
 

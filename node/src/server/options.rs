@@ -12,7 +12,7 @@ use tonic::transport::Server;
 use super::Error;
 use crate::config::{Config, Limits};
 use crate::consensus;
-use crate::members::auth::Gate;
+use crate::members::auth::Authenticator;
 
 /// How many files the node may need for other things than connections of strangers: three databases, members.
 const FILES: usize = 1536;
@@ -28,7 +28,7 @@ pub(super) fn incoming(
     listeners: impl futures::Stream<Item = tokio::net::TcpListener> + Send + 'static,
     credentials: &Credentials,
     limits: &Limits,
-    gate: &Gate,
+    gate: &Authenticator,
 ) -> Result<Incoming, Error> {
     let tls = server_config(credentials).map_err(|error| Error::Tls(error.to_string()))?;
     let (tls, gate) = (Arc::new(ArcSwap::new(tls)), gate.clone());
@@ -90,7 +90,7 @@ pub(super) fn raft_options(index: u16, config: &Config, quorum: Quorum, skew: Sp
         election_min: Duration::from_millis(raft.election_min_millis),
         election_max: Duration::from_millis(raft.election_max_millis),
         proposal_timeout: Duration::from_millis(config.limits.request_millis),
-        agreement: consensus::clocks::Agreement { members: quorum.n(), quorum: quorum.q(), skew },
+        agreement: consensus::clocks::SkewPolicy { members: quorum.n(), quorum: quorum.q(), skew },
         ..consensus::Options::new(u64::from(index))
     }
 }

@@ -18,18 +18,18 @@ use tokio::task::spawn_blocking;
 use tracing::info;
 
 use super::Error;
-use super::supervisor::{Slot, State, Supervisor};
+use super::supervisor::{EpochSlot, State, Supervisor};
 use crate::config::{Config, credential};
-use crate::epochs::known::Files;
-use crate::epochs::{layout, resharings, revocations};
+use crate::epochs::epoch_files::Files;
+use crate::epochs::{layout, resharing_files, revocations};
 use crate::keys::{KeySource as _, ShareFile};
-use crate::ledger::Stage;
-use crate::store::Folder;
+use crate::ledger::HandoverStage;
+use crate::store::DataDir;
 
 impl Supervisor {
     /// Notes the shares that `node retire` of version 0.1.0-2 has destroyed.
     pub(super) fn note_destroyed_shares(&self) -> Result<(), Error> {
-        for Slot { epoch, config, .. } in self.slots.values() {
+        for EpochSlot { epoch, config, .. } in self.slots.values() {
             if Files::new(&config.data).is_retired()
                 && !credential::is(&config.share)
                 && !config.share.exists()
@@ -67,10 +67,10 @@ impl Supervisor {
         {
             return Ok(());
         }
-        Folder::forbid_downgrade(&self.host.config().data)?;
+        DataDir::forbid_downgrade(&self.host.config().data)?;
         self.stop_engine(key, State::Retired).await;
         files.put_archived()?;
-        let Some(Slot { config, directory, .. }) = self.slots.get(&key) else { return Ok(()) };
+        let Some(EpochSlot { config, directory, .. }) = self.slots.get(&key) else { return Ok(()) };
         let (first, config, directory) = (self.host.config().clone(), config.clone(), directory.clone());
         let deleting = spawn_blocking(move || {
             if erase_share(&config, history.trust().view_of(epoch))? {
@@ -98,7 +98,7 @@ impl Supervisor {
 
     /// What version 0.1.0-2 has retired runs only until its ledger is copied.
     async fn stop_retired(&mut self) {
-        let is_done = |slot: &Slot| slot.engine().is_some() && !Files::new(&slot.config.data).needs_engine();
+        let is_done = |slot: &EpochSlot| slot.engine().is_some() && !Files::new(&slot.config.data).needs_engine();
         let done: Vec<u32> =
             self.slots.iter().filter(|(_, slot)| is_done(slot)).map(|(key, _)| *key).collect();
         for key in done {
@@ -108,12 +108,12 @@ impl Supervisor {
 }
 
 /// Whether the next epoch has what this member owes it from the one before.
-fn has_left_all(before: &Slot, next: &Slot) -> Result<bool, Error> {
+fn has_left_all(before: &EpochSlot, next: &EpochSlot) -> Result<bool, Error> {
     let Some((before, next)) = before.engine().zip(next.engine()) else { return Ok(true) };
     let (old, new) = (&before.serving.contact, &next.serving.contact);
-    let has_claims = !matches!(old.ledger.tenure().stage(), Stage::Closed(_))
-        || old.witness.is_set_back()
-        || matches!(new.ledger.tenure().stage(), Stage::Closed(_))
+    let has_claims = !matches!(old.ledger.tenure().stage(), HandoverStage::Closed(_))
+        || old.witness.is_rolled_back()
+        || matches!(new.ledger.tenure().stage(), HandoverStage::Closed(_))
         || next.serving.member.claims(before.epoch()).is_some()
         || before.serving.member.ending.files.is_retired();
     Ok(has_claims && revocations::are_forwarded(&old.ledger, &new.view, &new.ledger)?)
@@ -121,7 +121,7 @@ fn has_left_all(before: &Slot, next: &Slot) -> Result<bool, Error> {
 
 /// Overwrites what is left of the epoch's share. Returns whether none is left: a credential is its owner's to destroy.
 fn erase_share(config: &Config, view: Option<&View>) -> Result<bool, Error> {
-    resharings::erase(&config.data)?;
+    resharing_files::erase(&config.data)?;
     if credential::is(&config.share) {
         return Ok(false);
     }

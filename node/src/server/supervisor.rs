@@ -21,16 +21,16 @@ use tracing::{error, info, warn};
 
 use super::engine::Engine;
 use super::host::Host;
-use super::{DRAIN, Error, Stopped};
-use crate::api::auth::Gate;
-use crate::api::engines::Pending;
+use super::{DRAIN, Error, StopReason};
+use crate::api::auth::Authenticator;
+use crate::api::epoch_engines::PendingEpoch;
 use crate::config::Config;
-use crate::epochs::joining::{self, Due, Joining};
-use crate::epochs::known::Files;
+use crate::epochs::joining::{self, JoinStage, JoiningServer};
+use crate::epochs::epoch_files::Files;
 use crate::epochs::layout;
 use crate::history::LocalEpoch;
 use crate::keys::Passphrase;
-use crate::telemetry::Life;
+use crate::telemetry::Lifecycle;
 
 /// How long the last answers may take to go out. Some calls never end by themselves, such as a watch of the health.
 const CLOSE: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ const RETRY: Duration = Duration::from_secs(10);
 const FAILURES: &str = "fairpost_next_server_ends_total";
 
 /// One epoch of this member.
-pub(super) struct Slot {
+pub(super) struct EpochSlot {
     /// Of a member that has not joined yet, 0.
     pub(super) epoch: u32,
     pub(super) config: Config,
@@ -55,13 +55,13 @@ pub(super) struct Slot {
 pub(super) enum State {
     /// To be started at this time.
     Due(Instant),
-    Pending(Pending),
+    Pending(PendingEpoch),
     Running(Box<Engine>),
     /// It needs no engine any more.
     Retired,
 }
 
-impl Slot {
+impl EpochSlot {
     pub(super) fn engine(&self) -> Option<&Engine> {
         if let State::Running(engine) = &self.state { Some(engine) } else { None }
     }
@@ -83,7 +83,7 @@ impl Slot {
 pub(super) struct Supervisor {
     pub(super) host: Host,
     /// By epoch. The member's first has the key 0, whichever epoch it is.
-    pub(super) slots: BTreeMap<u32, Slot>,
+    pub(super) slots: BTreeMap<u32, EpochSlot>,
 }
 
 impl Supervisor {
@@ -96,7 +96,7 @@ impl Supervisor {
         Self { host, slots: BTreeMap::new() }
     }
 
-    pub(super) async fn run(mut self, mut stop: BoxFuture<'static, ()>) -> Result<Stopped, Error> {
+    pub(super) async fn run(mut self, mut stop: BoxFuture<'static, ()>) -> Result<StopReason, Error> {
         self.find_first()?;
         self.find_later();
         if self.slots.is_empty() {
@@ -124,7 +124,7 @@ impl Supervisor {
                     Ok(Err(error)) => error.into(),
                     _ => Error::Fatal("the gRPC server has ended".into()),
                 }),
-                _ = &mut history => break Ok(Stopped::ToReplaceHistory),
+                _ = &mut history => break Ok(StopReason::ReplaceHistory),
                 key = self.changed() => Some(key),
                 () = succession.changed.notified() => {
                     self.find_later();
@@ -135,10 +135,10 @@ impl Supervisor {
             };
             match Box::pin(self.step(changed)).await {
                 Ok(true) => {}
-                ended => break ended.map(|_| Stopped::Asked),
+                ended => break ended.map(|_| StopReason::Asked),
             }
         };
-        self.host.shown.is(Life::Stopping);
+        self.host.shown.is(Lifecycle::Stopping);
         history.abort();
         self.engines().for_each(Engine::halt);
         halt.send_replace(true);
@@ -155,7 +155,7 @@ impl Supervisor {
     }
 
     pub(super) fn engines(&self) -> impl DoubleEndedIterator<Item = &Engine> {
-        self.slots.values().filter_map(Slot::engine)
+        self.slots.values().filter_map(EpochSlot::engine)
     }
 
     /// Does what is due; `changed` is the slot that has woken it. Returns whether the process goes on.
@@ -218,7 +218,7 @@ impl Supervisor {
         let pending = self.host.engines.pending().and_then(|pending| pending.joining);
         let known = self.slots.len();
         self.slots.retain(|key, slot| {
-            let is_same = |joining: &Joining| {
+            let is_same = |joining: &JoiningServer| {
                 joining::change_of(&slot.config) == Some(joining.change().change().digest())
             };
             let is_pending = matches!(slot.state, State::Pending(_));
@@ -249,12 +249,12 @@ impl Supervisor {
             self.listen_as_before(config.listen);
             State::Retired
         };
-        self.slots.insert(key, Slot { epoch, config, directory, state });
+        self.slots.insert(key, EpochSlot { epoch, config, directory, state });
     }
 
     /// The newest first: it is what clients wait for.
     async fn start_due(&mut self) -> Result<(), Error> {
-        let is_due = |slot: &Slot| matches!(slot.state, State::Due(time) if time <= Instant::now());
+        let is_due = |slot: &EpochSlot| matches!(slot.state, State::Due(time) if time <= Instant::now());
         let due: Vec<u32> =
             self.slots.iter().rev().filter(|(_, slot)| is_due(slot)).map(|(key, _)| *key).collect();
         for key in due {
@@ -292,28 +292,28 @@ impl Supervisor {
         let host = &self.host;
         host.listen(config.listen)?;
         let (gate, joining, waits) = match joining::due(&config)? {
-            Due::Nothing => {
+            JoinStage::Nothing => {
                 let engine = Box::pin(Engine::start(host, config, passphrase)).await?;
                 self.publish(&engine);
                 return Ok(State::Running(Box::new(engine)));
             }
-            Due::Change(_) => (
+            JoinStage::Change(_) => (
                 host.gate.clone(),
                 None,
                 "waiting for the reconfiguration that adds this server: run `fairpostctl change apply`",
             ),
-            Due::Epoch(trust, change) => (
-                Gate::of_change(trust.view(), change.change().next()),
-                Some(Joining::new(&config, trust, change, Arc::clone(&host.succession.identity))?),
+            JoinStage::Epoch(trust, change) => (
+                Authenticator::of_change(trust.view(), change.change().next()),
+                Some(JoiningServer::new(&config, trust, change, Arc::clone(&host.succession.identity))?),
                 "waiting for the next epoch: start it with `fairpostctl change apply`",
             ),
         };
         info!(waits);
         if config.data == host.config().data {
-            host.shown.is(Life::Ceremony);
+            host.shown.is(Lifecycle::Ceremony);
             host.manager.status(waits);
         }
-        Ok(State::Pending(Pending {
+        Ok(State::Pending(PendingEpoch {
             port: config.listen.port(),
             gate,
             joining,
@@ -337,7 +337,7 @@ impl Supervisor {
         host.engines.add(Arc::clone(serving));
     }
 
-    fn set_pending(&self, pending: Option<Pending>) {
+    fn set_pending(&self, pending: Option<PendingEpoch>) {
         *self.host.succession.joining.lock() = pending.as_ref().and_then(|pending| pending.joining.clone());
         self.host.engines.set_pending(pending);
     }
@@ -395,20 +395,20 @@ impl Supervisor {
     }
 
     /// Lets requests that are under way finish, under another leader.
-    async fn drain(&self) -> Result<Stopped, Error> {
+    async fn drain(&self) -> Result<StopReason, Error> {
         info!("shutdown requested");
         self.host.drain.stop();
         let finished = async {
-            tokio::join!(join_all(self.engines().map(Engine::give_up_lead)), self.host.admission.finish())
+            tokio::join!(join_all(self.engines().map(Engine::transfer_leadership)), self.host.admission.finish())
         };
         if timeout(DRAIN, finished).await.is_err() {
             info!("dropping the requests that are still in flight");
         }
-        Ok(Stopped::Asked)
+        Ok(StopReason::Asked)
     }
 
     /// Closes all engines. What an engine has ended for takes the place of having been asked.
-    async fn close(mut self, mut ended: Result<Stopped, Error>) -> Result<Stopped, Error> {
+    async fn close(mut self, mut ended: Result<StopReason, Error>) -> Result<StopReason, Error> {
         let vital = self.slots.keys().copied().find(|key| self.is_vital(*key));
         for (key, slot) in std::mem::take(&mut self.slots) {
             let State::Running(engine) = slot.state else { continue };
@@ -416,7 +416,7 @@ impl Supervisor {
                 Err(error) if Some(key) != vital => {
                     error!(%error, "an epoch other than the current one has failed")
                 }
-                closed if matches!(ended, Ok(Stopped::Asked)) || closed.is_err() => ended = closed,
+                closed if matches!(ended, Ok(StopReason::Asked)) || closed.is_err() => ended = closed,
                 _ => {}
             }
         }

@@ -2,7 +2,7 @@
 
 use metrics::{Unit, describe_gauge, gauge};
 
-use super::{Handle, Takes};
+use super::{Handle, WriteMode};
 
 const MARK: &str = "fairpost_disk_mark_bytes";
 const FULL: &str = "fairpost_disk_full";
@@ -25,8 +25,8 @@ pub fn describe() {
 pub(super) fn sample(space: &Handle) {
     gauge!(MARK).set((space.0.reserve.bytes() / 2) as f64);
     gauge!(FULL).set(match space.takes() {
-        Takes::All => 0.0,
-        Takes::NothingNew => 1.0,
-        Takes::Nothing => 2.0,
+        WriteMode::All => 0.0,
+        WriteMode::NothingNew => 1.0,
+        WriteMode::Nothing => 2.0,
     });
 }

@@ -2,18 +2,18 @@
 //!
 //! # Specification
 //!
-//! A node keeps a [`Reserve`] on its disk, which nothing else can fill. It goes by how much room there is beside that, in parts of it:
+//! A node keeps a [`DiskReserve`] on its disk, which nothing else can fill. It goes by how much room there is beside that, in parts of it:
 //!
 //! | room | what it takes in |
 //! |---|---|
-//! | half of the reserve, or more | [all](Takes::All) |
-//! | less | [nothing new](Takes::NothingNew): no exchange begins to be decided here, and another node leads, if one has room |
-//! | less than a quarter | [nothing](Takes::Nothing): it does not follow the leader any more, and writes nothing that can be done without |
+//! | half of the reserve, or more | [all](WriteMode::All) |
+//! | less | [nothing new](WriteMode::NothingNew): no exchange begins to be decided here, and another node leads, if one has room |
+//! | less than a quarter | [nothing](WriteMode::Nothing): it does not follow the leader any more, and writes nothing that can be done without |
 //!
 //! Whatever it takes in, it gives verdicts, proofs, evidence, shares and metrics. Once there is room again it goes on as before. Servers fill alike, so all
 //! may come to that at about the same time: then nothing new is decided, and nobody is the worse for it.
 //!
-//! If all room is gone before that was noticed, a write fails, and the node [starts again](crate::server::Stopped::ToUseRoom): its databases open in the
+//! If all room is gone before that was noticed, a write fails, and the node [starts again](crate::server::StopReason::DiskWasFull): its databases open in the
 //! reserve. It does so, too, when there is room again and a database has met the lack of it: RocksDB would not merge its files any more.
 //!
 //! # Guarantees
@@ -36,11 +36,11 @@ use tonic::Status;
 use tracing::{error, info, warn};
 
 use crate::consensus;
-use crate::host::beat;
+use crate::host::ticker;
 use crate::host::drain::Drain;
-use crate::host::halt::halted;
+use crate::host::shutdown::halted;
 use crate::members::error as refusal;
-use crate::store::{self, Database, Ledger, Reserve, Space, Takes};
+use crate::store::{self, Database, Ledger, DiskReserve, DiskSpace, WriteMode};
 use forecast::Forecast;
 
 /// How often it is looked.
@@ -53,28 +53,28 @@ const LEAST_KEPT: u64 = 8 << 20;
 const LEAST: Duration = Duration::from_secs(60);
 
 /// What a node takes in with so much room beside its reserve; before that it was this.
-const fn next(now: Takes, room: u64, reserve: u64) -> Takes {
+const fn next(now: WriteMode, room: u64, reserve: u64) -> WriteMode {
     let quarter = reserve / 4;
     let (all, some) = match now {
-        Takes::All => (2 * quarter, quarter),
-        Takes::NothingNew => (3 * quarter, quarter),
-        Takes::Nothing => (3 * quarter, 2 * quarter),
+        WriteMode::All => (2 * quarter, quarter),
+        WriteMode::NothingNew => (3 * quarter, quarter),
+        WriteMode::Nothing => (3 * quarter, 2 * quarter),
     };
     if room >= all {
-        Takes::All
+        WriteMode::All
     } else if room >= some {
-        Takes::NothingNew
+        WriteMode::NothingNew
     } else {
-        Takes::Nothing
+        WriteMode::Nothing
     }
 }
 
 struct Inner {
-    takes: watch::Sender<Takes>,
-    reserve: Reserve,
+    takes: watch::Sender<WriteMode>,
+    reserve: DiskReserve,
     /// Whether the file system can't reserve room.
     without: AtomicBool,
-    space: Mutex<Space>,
+    space: Mutex<DiskSpace>,
     forecast: Mutex<Forecast>,
 }
 
@@ -84,14 +84,14 @@ pub struct Handle(Arc<Inner>);
 
 impl Handle {
     /// Looks how much room there is, and lends the reserve to the databases if they need it: before they are opened.
-    pub fn begin(reserve: Reserve) -> Result<Self, store::Error> {
+    pub fn begin(reserve: DiskReserve) -> Result<Self, store::Error> {
         let space = reserve.space()?;
         if space.free < reserve.bytes() / 2 && reserve.kept() > 0 {
             warn!(
                 free_mib = space.free >> 20,
                 "the disk is full: using the reserved space to open the databases"
             );
-            reserve.lend()?;
+            reserve.release_most()?;
         }
         let (takes, without, forecast) = (watch::Sender::default(), AtomicBool::default(), Mutex::default());
         Ok(Self(Arc::new(Inner { takes, reserve, without, space: Mutex::new(space), forecast })))
@@ -102,14 +102,14 @@ impl Handle {
         self.look().map(drop)
     }
 
-    pub fn takes(&self) -> Takes {
+    pub fn takes(&self) -> WriteMode {
         *self.0.takes.borrow()
     }
 
     /// Refuses what would begin to be decided, if there is no room for it.
     pub fn check(&self) -> Result<(), Status> {
         match self.takes() {
-            Takes::All => Ok(()),
+            WriteMode::All => Ok(()),
             _ => Err(refusal::disk_full()),
         }
     }
@@ -117,7 +117,7 @@ impl Handle {
     /// Refuses what others have decided, if there is no room for that either.
     pub fn check_any(&self) -> Result<(), Status> {
         match self.takes() {
-            Takes::Nothing => Err(refusal::disk_full()),
+            WriteMode::Nothing => Err(refusal::disk_full()),
             _ => Ok(()),
         }
     }
@@ -125,7 +125,7 @@ impl Handle {
     /// In what time nothing new will be taken any more, as the disk has filled lately; zero if that is so now, and none if it does not fill.
     pub fn full_in(&self) -> Option<Duration> {
         match self.takes() {
-            Takes::All => self.0.forecast.lock().reaches(self.0.reserve.bytes() / 2),
+            WriteMode::All => self.0.forecast.lock().reaches(self.0.reserve.bytes() / 2),
             _ => Some(Duration::ZERO),
         }
     }
@@ -136,7 +136,7 @@ impl Handle {
     }
 
     /// Looks once more, and takes what is missing of the reserve; says what the node takes in now if that has changed.
-    fn look(&self) -> Result<Option<Takes>, store::Error> {
+    fn look(&self) -> Result<Option<WriteMode>, store::Error> {
         let (inner, before) = (&self.0, self.takes());
         if !inner.without.load(Ordering::Relaxed)
             && let Err(error) = inner.reserve.keep()
@@ -175,14 +175,14 @@ pub struct Service {
 
 impl Service {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
-        if self.space.takes() != Takes::All {
+        if self.space.takes() != WriteMode::All {
             self.follow(self.space.takes());
         }
         loop {
             metrics::sample(&self.space);
             tokio::select! {
                 () = halted(&mut stop) => return,
-                () = sleep_until(beat::next(EVERY)) => {}
+                () = sleep_until(ticker::next(EVERY)) => {}
             }
             let space = self.space.clone();
             // One that hangs is waited for.
@@ -198,7 +198,7 @@ impl Service {
 
     /// Has the node start again if there is room, and a database has met the lack of it.
     fn look_for_failures(&self) {
-        if self.space.takes() != Takes::All || self.started.elapsed() < LEAST || *self.fails.borrow() {
+        if self.space.takes() != WriteMode::All || self.started.elapsed() < LEAST || *self.fails.borrow() {
             return;
         }
         let failures = self.databases.iter().map(Database::failures).fold(self.ledger.failures(), u64::max);
@@ -208,17 +208,17 @@ impl Service {
         }
     }
 
-    fn follow(&self, takes: Takes) {
+    fn follow(&self, takes: WriteMode) {
         let free_mib = self.space.0.space.lock().free >> 20;
         self.ledger.has_room(takes, free_mib);
         match takes {
-            Takes::All => {
+            WriteMode::All => {
                 if !self.drain.is_drained() {
-                    self.consensus.rest_no_more();
+                    self.consensus.allow_leadership();
                 }
                 info!(free_mib, "there is enough disk space: accepting new exchanges");
             }
-            Takes::NothingNew => {
+            WriteMode::NothingNew => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
@@ -226,7 +226,7 @@ impl Service {
                      automatically"
                 );
             }
-            Takes::Nothing => {
+            WriteMode::Nothing => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
@@ -242,8 +242,8 @@ mod tests {
     use super::*;
 
     /// What it takes as the room changes.
-    fn takes(free: &[u64]) -> Vec<Takes> {
-        let mut takes = Takes::All;
+    fn takes(free: &[u64]) -> Vec<WriteMode> {
+        let mut takes = WriteMode::All;
         let change = |free: &u64| {
             takes = next(takes, *free, 100);
             takes
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn it_takes_less_and_less_and_all_again() {
-        use Takes::{All, Nothing, NothingNew};
+        use WriteMode::{All, Nothing, NothingNew};
         assert_eq!(takes(&[60, 50, 49, 25, 24, 0]), [All, All, NothingNew, NothingNew, Nothing, Nothing]);
         assert_eq!(takes(&[0, 49, 50, 74, 75]), [Nothing, Nothing, NothingNew, NothingNew, All]);
         assert_eq!(takes(&[0, 1000]), [Nothing, All]);
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn it_does_not_waver() {
-        use Takes::{All, Nothing, NothingNew};
+        use WriteMode::{All, Nothing, NothingNew};
         assert_eq!(takes(&[49, 51, 49, 74]), [NothingNew; 4]);
         assert_eq!(takes(&[24, 26, 24, 49]), [Nothing; 4]);
         assert_eq!(takes(&[49, 75, 51, 74]), [NothingNew, All, All, All]);

@@ -9,7 +9,7 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold::Token;
 
 use super::ledger::{CERTIFICATES, EXCHANGES, exchange};
-use super::{Column, Database, Error, Memory, Order};
+use super::{Column, Database, Error, MemoryBudget, Order};
 use crate::ledger::Exchange;
 
 /// By exchange: its epoch, its quorum certificate and its token.
@@ -27,7 +27,7 @@ impl Archive {
     }
 
     /// The archive in this data directory, if there is one.
-    pub fn open(data: &Path, memory: &Memory) -> Result<Option<Self>, Error> {
+    pub fn open(data: &Path, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
         let (path, columns) = (Self::path(data), [EXCHANGES, CERTIFICATES, PROOFS, EPOCHS]);
         path.exists().then(|| Database::open(&path, &columns, memory).map(Self)).transpose()
     }

@@ -11,8 +11,8 @@ use rocksdb::{
     Options, PrefixRange, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteBufferManager, WriteOptions,
 };
 
-use super::ops::Op;
-use super::{Durability, Error, Ops, Sink, torn};
+use super::write_batch::WriteOp;
+use super::{Durability, Error, WriteOps, Sink, torn_writes};
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 
@@ -43,12 +43,12 @@ impl Column {
 /// The memory that all databases of a node share: read blocks, with their indexes and filters, and write
 /// buffers, within one bound.
 #[derive(Clone)]
-pub struct Memory {
+pub struct MemoryBudget {
     cache: Cache,
     buffers: WriteBufferManager,
 }
 
-impl Memory {
+impl MemoryBudget {
     /// About `bytes` in all; a quarter of it is for write buffers.
     pub fn new(bytes: usize) -> Self {
         let cache = Cache::new_lru_cache(bytes);
@@ -59,14 +59,14 @@ impl Memory {
     }
 }
 
-impl Default for Memory {
+impl Default for MemoryBudget {
     /// 128 MiB.
     fn default() -> Self {
         Self::new(128 << 20)
     }
 }
 
-impl fmt::Debug for Memory {
+impl fmt::Debug for MemoryBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Memory").field("used", &self.cache.get_usage()).finish_non_exhaustive()
     }
@@ -92,7 +92,7 @@ struct Inner {
     db: DB,
     columns: Vec<Column>,
     /// What each batch begins with.
-    stamp: torn::Stamp,
+    stamp: torn_writes::RecordMarker,
 }
 
 impl fmt::Debug for Database {
@@ -110,14 +110,14 @@ impl Database {
     /// # Errors
     ///
     /// [`Error::InUse`], [`Error::NotWritable`], [`Error::DiskFull`], [`Error::Corrupt`] or [`Error::Failed`].
-    pub fn open(path: &Path, columns: &[Column], memory: &Memory) -> Result<Self, Error> {
-        let stamp = torn::stamp(path)?;
+    pub fn open(path: &Path, columns: &[Column], memory: &MemoryBudget) -> Result<Self, Error> {
+        let stamp = torn_writes::stamp(path)?;
         // RocksDB would pass over it in silence.
-        if let Some(reason) = torn::hole(path, stamp).map_err(|error| Error::io(path, &error))? {
+        if let Some(reason) = torn_writes::hole(path, stamp).map_err(|error| Error::io(path, &error))? {
             return Err(Error::Corrupt { path: path.to_owned(), reason });
         }
         let open = || Self::open_with(DBRecoveryMode::TolerateCorruptedTailRecords, path, columns, memory);
-        let cut = || torn::cut(path, stamp).map_err(|error| Error::io(path, &error));
+        let cut = || torn_writes::cut(path, stamp).map_err(|error| Error::io(path, &error));
         match open() {
             Err(Error::Corrupt { .. }) if cut()? => open(),
             opened => opened,
@@ -129,8 +129,8 @@ impl Database {
     /// # Errors
     ///
     /// As [`Database::open`].
-    pub(super) fn open_up_to_damage(path: &Path, columns: &[Column], memory: &Memory) -> Result<Self, Error> {
-        torn::mark(path).map_err(|error| Error::io(path, &error))?;
+    pub(super) fn open_up_to_damage(path: &Path, columns: &[Column], memory: &MemoryBudget) -> Result<Self, Error> {
+        torn_writes::mark(path).map_err(|error| Error::io(path, &error))?;
         Self::open_with(DBRecoveryMode::PointInTime, path, columns, memory)
     }
 
@@ -138,7 +138,7 @@ impl Database {
         recovery: DBRecoveryMode,
         path: &Path,
         columns: &[Column],
-        memory: &Memory,
+        memory: &MemoryBudget,
     ) -> Result<Self, Error> {
         let mut options = options(memory, true);
         options.set_wal_recovery_mode(recovery);
@@ -149,9 +149,9 @@ impl Database {
             .map(|column| ColumnFamilyDescriptor::new(column.name, self::options(memory, column.filtered)));
         let db =
             DB::open_cf_descriptors(&options, path, columns).map_err(|error| Error::rocksdb(path, &error))?;
-        let stamp = match torn::stamp(path)? {
+        let stamp = match torn_writes::stamp(path)? {
             Some(stamp) => stamp,
-            None => torn::make_stamp(path)?,
+            None => torn_writes::make_stamp(path)?,
         };
         Ok(Self(Arc::new(Inner { path: path.to_owned(), db, columns: named, stamp })))
     }
@@ -421,15 +421,15 @@ impl Inner {
 }
 
 impl Sink for Database {
-    fn write(&mut self, ops: &mut dyn Iterator<Item = &Ops>, durability: Durability) -> Result<(), Error> {
+    fn write(&mut self, ops: &mut dyn Iterator<Item = &WriteOps>, durability: Durability) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         // Before all else, where it is looked for.
         batch.put_log_data(self.0.stamp);
-        for op in ops.flat_map(Ops::iter) {
+        for op in ops.flat_map(WriteOps::iter) {
             match op {
-                Op::Put { column, key, value } => batch.put_cf(self.0.column(*column)?, key, value),
-                Op::Delete { column, key } => batch.delete_cf(self.0.column(*column)?, key),
-                Op::DeleteRange { column, from, to } => {
+                WriteOp::Put { column, key, value } => batch.put_cf(self.0.column(*column)?, key, value),
+                WriteOp::Delete { column, key } => batch.delete_cf(self.0.column(*column)?, key),
+                WriteOp::DeleteRange { column, from, to } => {
                     batch.delete_range_cf(self.0.column(*column)?, from, to);
                 }
             }
@@ -446,7 +446,7 @@ impl Sink for Database {
 
 /// The options of each database and column. What is not set here keeps RocksDB's default: checksums are
 /// written and verified, and paranoid checks are on.
-fn options(memory: &Memory, filtered: bool) -> Options {
+fn options(memory: &MemoryBudget, filtered: bool) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&memory.cache);
     blocks.set_cache_index_and_filter_blocks(true);
@@ -511,11 +511,11 @@ mod tests {
     const B: Column = Column::new("b");
 
     fn open(path: &Path) -> Result<Database, Error> {
-        Database::open(path, &[A, B], &Memory::new(8 << 20))
+        Database::open(path, &[A, B], &MemoryBudget::new(8 << 20))
     }
 
-    fn write(db: &Database, fill: impl FnOnce(&mut Ops)) -> Result<(), Error> {
-        let mut ops = Ops::new();
+    fn write(db: &Database, fill: impl FnOnce(&mut WriteOps)) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
         fill(&mut ops);
         db.clone().write(&mut [&ops].into_iter(), Durability::Synced)
     }
@@ -526,7 +526,7 @@ mod tests {
 
     #[test]
     fn what_is_read_once_takes_no_memory_from_what_is_read_again() {
-        let (dir, memory) = (tempfile::tempdir().unwrap(), Memory::new(8 << 20));
+        let (dir, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
         let path = dir.path().join("db");
         let value = |key: u32| key.to_be_bytes().repeat(1000);
         let db = open(&path).unwrap();
@@ -658,7 +658,7 @@ mod tests {
         let rest_of_page = |ends: &[usize]| ends[1]..ends[1].next_multiple_of(4096);
         let last = last_without(open, 0, 3, rest_of_page);
         assert!(matches!(last, Err(Error::Corrupt { .. })), "{last:?}");
-        let open = |path: &Path| Database::open_up_to_damage(path, &[A, B], &Memory::new(8 << 20));
+        let open = |path: &Path| Database::open_up_to_damage(path, &[A, B], &MemoryBudget::new(8 << 20));
         assert_eq!(last_without(open, 0, 3, rest_of_page), Ok(1));
     }
 
@@ -707,7 +707,7 @@ mod tests {
         // One change, with its number, and the checksum of that.
         let record = |number: u64| {
             let checked = [&[1_u8][..], &number.to_le_bytes(), &1_u32.to_le_bytes()].concat();
-            [&torn::checksum(&checked).to_le_bytes()[..], &[12, 0], &checked].concat()
+            [&torn_writes::checksum(&checked).to_le_bytes()[..], &[12, 0], &checked].concat()
         };
         // Whoever sends them tries many numbers, since the right one is not known to others.
         let records: Vec<u8> = (0..1000).flat_map(|at| record(at % 10 * 60_000)).collect();
@@ -741,7 +741,7 @@ mod tests {
     #[test]
     fn without_its_stamp_a_database_opens_and_no_record_before_others_is_dropped() {
         let open = |path: &Path| {
-            let _ = fs::remove_file(path.join(torn::STAMP));
+            let _ = fs::remove_file(path.join(torn_writes::STAMP));
             open(path)
         };
         assert_eq!(last_after(open, |log| log[110_000..].fill(0)), Ok(8));
@@ -757,7 +757,7 @@ mod tests {
 
     #[test]
     fn what_comes_again_from_elsewhere_opens_up_to_damage() {
-        let open = |path: &Path| Database::open_up_to_damage(path, &[A, B], &Memory::new(8 << 20));
+        let open = |path: &Path| Database::open_up_to_damage(path, &[A, B], &MemoryBudget::new(8 << 20));
         assert_eq!(last_after(open, |_| {}), Ok(9));
         assert_eq!(last_after(open, |log| log[110_000..].fill(0)), Ok(8));
         assert_eq!(last_after(open, |log| log[5000] ^= 1), Ok(1));

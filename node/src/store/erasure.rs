@@ -1,7 +1,7 @@
 //! Erasing from the ledger's files what retention has dropped.
 //!
 //! Dropping an exchange's signed bytes only writes a newer version of its record. The older version stays in RocksDB's
-//! files, and so do the X.509 certificates, which records share ([`packed`]).
+//! files, and so do the X.509 certificates, which records share ([`packed_exchange`]).
 //!
 //! # Specification
 //!
@@ -19,7 +19,7 @@ use std::collections::HashSet;
 use fairpost_proto::ids::{Digest, Timestamp};
 
 use super::ledger::{CERTIFICATES, EARLIER, EXCHANGES, META, parse};
-use super::{Column, Database, Durability, Error, Ledger, Ops, Takes, packed};
+use super::{Column, Database, Durability, Error, Ledger, WriteOps, WriteMode, packed_exchange};
 use crate::ledger::Exchange;
 
 /// How many certificates one scan of the records decides about: about 35 MB of memory.
@@ -49,7 +49,7 @@ impl Ledger {
     }
 
     pub async fn put_erasure(&self, Erasure { began, kept_from }: Erasure) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, ERASED, [began.millis().to_be_bytes(), kept_from.to_be_bytes()].concat());
         self.write(ops, Durability::Synced).await
     }
@@ -57,7 +57,7 @@ impl Ledger {
     /// Erases what was dropped, and the certificates that no record uses. Gives false if it has to be done again: the
     /// disk has no room for it, or the ledger was replaced or truncated meanwhile. One caller at a time.
     pub async fn erase_dropped(&self) -> Result<bool, Error> {
-        if self.check_room(Takes::All).is_err() {
+        if self.check_room(WriteMode::All).is_err() {
             return Ok(false);
         }
         let (edition, generation) = (self.edition(), self.generation());
@@ -79,7 +79,7 @@ impl Ledger {
     pub(super) fn keep_certificates_of(&self, exchanges: &[Exchange]) {
         let mut unused = self.unused();
         if !unused.is_empty() {
-            for (digest, _) in exchanges.iter().flat_map(|exchange| packed::pack(exchange).certificates) {
+            for (digest, _) in exchanges.iter().flat_map(|exchange| packed_exchange::pack(exchange).certificates) {
                 unused.remove(&digest);
             }
         }
@@ -129,7 +129,7 @@ impl Ledger {
         let generation = self.generation();
         loop {
             let _paused = self.pause().await;
-            let (mut ops, is_same) = (Ops::new(), self.edition() == edition);
+            let (mut ops, is_same) = (WriteOps::new(), self.edition() == edition);
             for digest in self.unused().extract_if(|_| true).take(STEP) {
                 ops.delete(CERTIFICATES, digest.as_bytes());
             }
@@ -146,7 +146,7 @@ impl Ledger {
 fn used(database: &Database, column: Column, from: &[u8]) -> Result<(Vec<Digest>, Option<Vec<u8>>), Error> {
     let (mut records, mut used) = (database.scan(column, from)?, Vec::new());
     for record in records.by_ref().take(STEP) {
-        parse(database, packed::certificates(&record?.1, &mut |digest| used.push(*digest)))?;
+        parse(database, packed_exchange::certificates(&record?.1, &mut |digest| used.push(*digest)))?;
     }
     Ok((used, records.next().transpose()?.map(|(key, _)| key.into_vec())))
 }
@@ -161,13 +161,13 @@ mod tests {
 
     use super::*;
     use crate::ledger::apply;
-    use crate::store::{Folder, Home, Identity, Memory};
+    use crate::store::{DataDir, LedgerLocation, DataDirOwner, MemoryBudget};
     use crate::testing::{World, after};
 
     fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
-        let identity = Identity { node: "alpha".into(), cluster: world.view.cluster() };
-        let folder = Arc::new(Folder::open(folder.path(), &identity).unwrap());
-        Ledger::open(Home::new(folder, Memory::new(8 << 20), |error| panic!("{error}"))).unwrap()
+        let identity = DataDirOwner { node: "alpha".into(), cluster: world.view.cluster() };
+        let folder = Arc::new(DataDir::open(folder.path(), &identity).unwrap());
+        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))).unwrap()
     }
 
     /// Decides exchange `number` at ten times as many seconds.

@@ -8,10 +8,10 @@
 //!
 //! # Guarantees
 //!
-//! - After a crash at any moment the ledger is the old one or the new one, as a whole ([`Staging::install`]; test
+//! - After a crash at any moment the ledger is the old one or the new one, as a whole ([`StagingGeneration::install`]; test
 //!   `a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_the_new_one`).
 //! - A snapshot takes the ledger's place only if it has, in the same places, what came from the log while it was on its way
-//!   ([`Ready::check`]; `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
+//!   ([`ReadyGeneration::check`]; `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
 //! - What is not the ledger is removed: at the start, and when its last reader is gone ([`Generation`]).
 
 use std::collections::HashMap;
@@ -31,39 +31,39 @@ use super::ledger::{
     MEMBERSHIP, META, POSITION, STATE, TAKEN, TOKENS, VOUCHERS, block, progress, put_block, put_exchange,
     put_nodes,
 };
-use super::{Column, Database, Durability, Error, Folder, Handle, Ledger, Memory, Ops, Order, Store, Writer};
-use crate::ledger::{Exchange, Progress, State, Verified};
+use super::{Column, Database, Durability, Error, DataDir, Handle, Ledger, MemoryBudget, WriteOps, Order, Store, Writer};
+use crate::ledger::{Exchange, Progress, State, VerifiedBlock};
 
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;
 
 /// Where generations are opened.
 #[derive(Clone)]
-pub struct Home {
-    folder: Arc<Folder>,
-    memory: Memory,
+pub struct LedgerLocation {
+    folder: Arc<DataDir>,
+    memory: MemoryBudget,
     on_fatal: Arc<dyn Fn(&Error) + Send + Sync>,
 }
 
-impl Home {
+impl LedgerLocation {
     /// In this folder, with this memory; `on_fatal` hears of a database that can't be written.
     pub fn new(
-        folder: Arc<Folder>,
-        memory: Memory,
+        folder: Arc<DataDir>,
+        memory: MemoryBudget,
         on_fatal: impl Fn(&Error) + Send + Sync + 'static,
     ) -> Self {
         Self { folder, memory, on_fatal: Arc::new(on_fatal) }
     }
 
     /// The folder.
-    pub(super) fn folder(&self) -> &Folder {
+    pub(super) fn folder(&self) -> &DataDir {
         &self.folder
     }
 
     /// The generation that is the ledger; others are removed.
     pub(super) fn current(&self) -> Result<Generation, Error> {
         let number = self.folder.generation()?;
-        self.folder.tidy(number)?;
+        self.folder.remove_other_generations(number)?;
         let generation = self.open(number)?;
         generation.leftover.0.store(false, Ordering::SeqCst);
         Ok(generation)
@@ -120,11 +120,11 @@ impl Drop for Leftover {
     }
 }
 
-/// A generation on its way. Dropped before `Staging::install`, it is removed.
-pub struct Staging {
+/// A generation on its way. Dropped before `StagingGeneration::install`, it is removed.
+pub struct StagingGeneration {
     ledger: Ledger,
     generation: Generation,
-    ops: Ops,
+    ops: WriteOps,
     /// The exchanges in `ops`, and their last rounds.
     fresh: HashMap<ExchangeId, Round>,
     /// The ledger's last entry when this began.
@@ -135,7 +135,7 @@ pub struct Staging {
     turn: OwnedMutexGuard<()>,
 }
 
-impl Staging {
+impl StagingGeneration {
     pub(super) fn new(ledger: Ledger, turn: OwnedMutexGuard<()>) -> Result<Self, Error> {
         Self::make(ledger, turn, false)
     }
@@ -161,7 +161,7 @@ impl Staging {
             own.database.copy_to(&path)?;
         }
         let generation = home.open(number)?;
-        Ok(Self { ledger, generation, ops: Ops::new(), fresh: HashMap::new(), began, copied, turn })
+        Ok(Self { ledger, generation, ops: WriteOps::new(), fresh: HashMap::new(), began, copied, turn })
     }
 
     /// The last round of this exchange that was put.
@@ -175,7 +175,7 @@ impl Staging {
         }
     }
 
-    pub async fn put_block(&mut self, verified: &Verified) -> Result<(), Error> {
+    pub async fn put_block(&mut self, verified: &VerifiedBlock) -> Result<(), Error> {
         put_block(&mut self.ops, &verified.block);
         put_nodes(&mut self.ops, &verified.nodes);
         self.write_if_large().await
@@ -195,7 +195,7 @@ impl Staging {
 
     /// Puts the votes of a quorum on the last entry, as the witness writes them down: whoever takes a snapshot from this node in turn is shown
     /// them.
-    pub fn put_vouchers(&mut self, votes: Vec<u8>) {
+    pub fn put_checkpoint_votes(&mut self, votes: Vec<u8>) {
         self.ops.put(META, VOUCHERS, votes);
     }
 
@@ -206,7 +206,7 @@ impl Staging {
         position: Option<Bytes>,
         membership: Option<Bytes>,
         state: State,
-    ) -> Result<Ready, Error> {
+    ) -> Result<ReadyGeneration, Error> {
         let from = Arc::clone(&self.ledger.generation());
         let mut next: Option<Vec<u8>> = (!self.copied).then(Vec::new);
         while let Some(start) = next {
@@ -225,7 +225,7 @@ impl Staging {
         self.ops.put(META, TAKEN, state.sequence.to_be_bytes().to_vec());
         self.generation.writer.write(std::mem::take(&mut self.ops), Durability::Synced).await?;
         let Self { ledger, generation, began, turn, .. } = self;
-        Ok(Ready { ledger, generation, state, checked: AtomicU64::new(began), _turn: turn })
+        Ok(ReadyGeneration { ledger, generation, state, checked: AtomicU64::new(began), _turn: turn })
     }
 
     /// Takes entries of another database along, up to a batch; gives the key that comes next.
@@ -250,8 +250,8 @@ impl Staging {
     }
 }
 
-/// A generation that is whole and synced. Dropped before [`Ready::install`], it is removed.
-pub struct Ready {
+/// A generation that is whole and synced. Dropped before [`ReadyGeneration::install`], it is removed.
+pub struct ReadyGeneration {
     ledger: Ledger,
     generation: Generation,
     state: State,
@@ -260,7 +260,7 @@ pub struct Ready {
     _turn: OwnedMutexGuard<()>,
 }
 
-impl Ready {
+impl ReadyGeneration {
     /// Checks that it has the same leaves in the same places as all entries that the ledger got since this began. What was there before is
     /// compared by whoever puts the blocks, and what was found the same is not compared again.
     ///
@@ -314,13 +314,13 @@ mod tests {
     use fairpost_proto::ids::ClusterId;
 
     use super::*;
-    use crate::store::Identity;
+    use crate::store::DataDirOwner;
     use crate::store::ledger::BLOCKS;
 
-    fn home(path: &std::path::Path) -> Home {
-        let identity = Identity { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
-        let folder = Arc::new(Folder::open(path, &identity).unwrap());
-        Home::new(folder, Memory::new(8 << 20), |error| panic!("{error}"))
+    fn home(path: &std::path::Path) -> LedgerLocation {
+        let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
+        let folder = Arc::new(DataDir::open(path, &identity).unwrap());
+        LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))
     }
 
     #[tokio::test]
@@ -340,7 +340,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let home = home(dir.path());
         let ledger = Ledger::open(home.clone()).unwrap();
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(BLOCKS, 1_u64.to_be_bytes(), vec![1]);
         ledger.write(ops, Durability::Synced).await.unwrap();
         drop(ledger);

@@ -41,8 +41,8 @@ use fairpost_proto::trust::Trust;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::{Column, Database, Durability, Error, IdPage, Memory, Ops, Order, Sink as _};
-pub use import::Append;
+use super::{Column, Database, Durability, Error, IdPage, MemoryBudget, WriteOps, Order, Sink as _};
+pub use import::AppendMode;
 
 const ENTRIES: Column = Column::unfiltered("entries");
 const KEPT: Column = Column::unfiltered("kept");
@@ -58,12 +58,12 @@ const FRONTIER_EVERY: u64 = 256;
 #[derive(Clone, Debug)]
 pub struct LoggedEntry {
     pub entry: Entry,
-    pub kept: Vec<KeptLeaf>,
+    pub kept: Vec<StoredLeaf>,
 }
 
 /// A [`Kept`] whose token is not parsed: that takes longer than all the rest.
 #[derive(Clone, Debug)]
-pub struct KeptLeaf {
+pub struct StoredLeaf {
     pub nro: Option<Vec<u8>>,
     pub evidence: Option<Vec<u8>>,
     pub dropped: Option<Timestamp>,
@@ -71,13 +71,13 @@ pub struct KeptLeaf {
     pub acknowledgements: Vec<Signed<Acknowledgement>>,
 }
 
-impl From<Kept> for KeptLeaf {
+impl From<Kept> for StoredLeaf {
     fn from(Kept { nro, evidence, dropped, token, acknowledgements, .. }: Kept) -> Self {
         Self { nro, evidence, dropped, token: token.map(|token| token.to_bytes()), acknowledgements }
     }
 }
 
-impl KeptLeaf {
+impl StoredLeaf {
     /// Its record in an evidence log, for the leaf with this index.
     pub fn to_bytes(&self, index: u64) -> Vec<u8> {
         let Self { nro, evidence, dropped, token, acknowledgements } = self;
@@ -215,7 +215,7 @@ impl History {
     }
 
     /// Opens it, or creates it.
-    pub fn open(data: &Path, memory: &Memory) -> Result<Self, Error> {
+    pub fn open(data: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
         let columns = [ENTRIES, KEPT, FRONTIERS, RECORDS, INDEX, EPOCHS];
         let database = Database::open(&Self::path(data), &columns, memory)?;
         let store = Self(Arc::new(Inner { database, epochs: RwLock::default(), writing: Mutex::default() }));
@@ -278,9 +278,9 @@ impl History {
         self.0.database.get_once(KEPT, key(epoch, index))
     }
 
-    fn kept(&self, epoch: u32, index: u64) -> Result<Option<KeptLeaf>, Error> {
+    fn kept(&self, epoch: u32, index: u64) -> Result<Option<StoredLeaf>, Error> {
         let bytes = self.kept_bytes(epoch, index)?;
-        bytes.map(|bytes| KeptLeaf::parse(&bytes).map_err(|error| self.corrupt(error))).transpose()
+        bytes.map(|bytes| StoredLeaf::parse(&bytes).map_err(|error| self.corrupt(error))).transpose()
     }
 
     fn logged(&self, epoch: u32, sequence: u64) -> Result<LoggedEntry, Error> {
@@ -345,10 +345,10 @@ impl History {
     fn update<T>(
         &self,
         epoch: u32,
-        change: impl FnOnce(&mut EpochState, &mut Ops) -> Result<T, Error>,
+        change: impl FnOnce(&mut EpochState, &mut WriteOps) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let _writing = self.0.writing.lock();
-        let (before, mut ops) = (self.state(epoch), Ops::new());
+        let (before, mut ops) = (self.state(epoch), WriteOps::new());
         let mut state = before.clone();
         let result = change(&mut state, &mut ops)?;
         if state != before || !ops.is_empty() {

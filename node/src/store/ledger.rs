@@ -27,10 +27,10 @@ use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::generation::Generation;
-use super::revocations::{self, Revoked};
-use super::{Column, Database, Durability, Error, Home, Ops, Order, Staging, Takes, packed};
+use super::revocations::{self, RevokedCertificates};
+use super::{Column, Database, Durability, Error, LedgerLocation, WriteOps, Order, StagingGeneration, WriteMode, packed_exchange};
 use crate::host::background::Pace;
-use crate::ledger::{Applied, Block, Exchange, Exchanges, Held, Progress, Standing, State, Tenure};
+use crate::ledger::{AppliedEntry, Block, Exchange, Exchanges, LedgerPosition, Progress, ExchangeStatus, State, EpochOwnership};
 
 /// Each exchange as its last round has it.
 pub(super) const EXCHANGES: Column = Column::new("exchanges");
@@ -74,7 +74,7 @@ impl VerifiedToken {
 pub struct Ledger(Arc<Inner>);
 
 struct Inner {
-    home: Home,
+    home: LedgerLocation,
     current: ArcSwap<Generation>,
     state: RwLock<State>,
     sequence: watch::Sender<u64>,
@@ -88,9 +88,9 @@ struct Inner {
     /// Held by whoever writes an exchange's record that it has read before: else the older of two would stay.
     changing: Mutex<()>,
     /// For what there is room, and how many MiB are free.
-    room: RwLock<(Takes, u64)>,
-    tenure: Tenure,
-    revoked: Revoked,
+    room: RwLock<(WriteMode, u64)>,
+    tenure: EpochOwnership,
+    revoked: RevokedCertificates,
     /// While certificates are swept: those for which no record has been found yet.
     unused: parking_lot::Mutex<HashSet<Digest>>,
     /// Retention goes by this time, in milliseconds, where it is later than the ledger's.
@@ -101,13 +101,13 @@ impl Ledger {
     pub const COLUMNS: &[Column] = &[EXCHANGES, EARLIER, CERTIFICATES, BLOCKS, NODES, TOKENS, META];
 
     /// Opens the ledger of this folder, and reads where it stands.
-    pub fn open(home: Home) -> Result<Self, Error> {
+    pub fn open(home: LedgerLocation) -> Result<Self, Error> {
         let current = home.current()?;
         let state = stored_state(&current.database)?;
         check_end(&current.database, &state)?;
         let taken = current.database.get(META, TAKEN)?.and_then(|bytes| bytes.try_into().ok());
         let taken = AtomicU64::new(taken.map_or(0, u64::from_be_bytes));
-        let revoked = Revoked::read(&current.database)?;
+        let revoked = RevokedCertificates::read(&current.database)?;
         let (sequence, current) = (watch::Sender::new(state.sequence), ArcSwap::from_pointee(current));
         let (state, read, staging) = (RwLock::new(state), Arc::default(), Arc::default());
         let (edition, changing, room) = (AtomicU64::default(), Mutex::default(), RwLock::default());
@@ -122,7 +122,7 @@ impl Ledger {
             staging,
             changing,
             room,
-            tenure: Tenure::default(),
+            tenure: EpochOwnership::default(),
             revoked,
             unused: parking_lot::Mutex::default(),
             advanced: AtomicU64::default(),
@@ -148,11 +148,11 @@ impl Ledger {
     }
 
     /// Which exchanges it decides.
-    pub fn tenure(&self) -> &Tenure {
+    pub fn tenure(&self) -> &EpochOwnership {
         &self.0.tenure
     }
 
-    pub(super) fn home(&self) -> &Home {
+    pub(super) fn home(&self) -> &LedgerLocation {
         &self.0.home
     }
 
@@ -170,21 +170,21 @@ impl Ledger {
     }
 
     /// Begins with another database, beside this one. There is one at a time: it waits until the last one is gone.
-    pub async fn stage(&self) -> Result<Staging, Error> {
+    pub async fn stage(&self) -> Result<StagingGeneration, Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
-        Staging::new(self.clone(), turn)
+        StagingGeneration::new(self.clone(), turn)
     }
 
     /// The same, with all that is here already; gives where that ends. It costs next to nothing: they share their files.
-    pub async fn stage_copy(&self) -> Result<(Staging, Option<Progress>), Error> {
+    pub async fn stage_copy(&self) -> Result<(StagingGeneration, Option<Progress>), Error> {
         let turn = Arc::clone(&self.0.staging).lock_owned().await;
         let ledger = self.clone();
-        let copied = tokio::task::spawn_blocking(move || Staging::copy_of(ledger, turn)).await;
+        let copied = tokio::task::spawn_blocking(move || StagingGeneration::copy_of(ledger, turn)).await;
         copied.unwrap_or(Err(Error::Panicked { store: super::Store::Ledger.name() }))
     }
 
     /// Up to where this ledger goes; none before its first entry.
-    pub fn held(&self) -> Result<Option<Held>, Error> {
+    pub fn held(&self) -> Result<Option<LedgerPosition>, Error> {
         Ok(progress(&self.generation().database)?.map(|progress| progress.held()))
     }
 
@@ -259,8 +259,8 @@ impl Ledger {
         self.0.edition.load(Ordering::SeqCst)
     }
 
-    /// The votes of a quorum on that entry, as [`Staging::put_vouchers`] was given them; none if it was given none.
-    pub fn vouchers(&self) -> Result<Option<Vec<u8>>, Error> {
+    /// The votes of a quorum on that entry, as [`StagingGeneration::put_checkpoint_votes`] was given them; none if it was given none.
+    pub fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, VOUCHERS)
     }
 
@@ -270,7 +270,7 @@ impl Ledger {
     }
 
     /// The exchange with its evidence, as it stood then.
-    pub fn with_evidence(&self, stood: &Standing) -> Result<Exchange, Error> {
+    pub fn with_evidence(&self, stood: &ExchangeStatus) -> Result<Exchange, Error> {
         let current = self.generation();
         let missing = || Error::Corrupt {
             path: current.database.path().to_owned(),
@@ -326,8 +326,8 @@ impl Ledger {
 
     /// Keeps tokens that were verified. They can always be made again, or come from other members: so they are not synced.
     pub async fn put_tokens(&self, tokens: &[(ExchangeId, Verdict, Token)]) -> Result<(), Error> {
-        self.check_room(Takes::NothingNew)?;
-        let mut ops = Ops::new();
+        self.check_room(WriteMode::NothingNew)?;
+        let mut ops = WriteOps::new();
         for (exchange, verdict, token) in tokens {
             ops.put(TOKENS, token_key(exchange, *verdict), token.to_bytes().to_vec());
         }
@@ -349,9 +349,9 @@ impl Ledger {
         &self,
         position: Bytes,
         membership: Option<Bytes>,
-        applied: Option<&Applied>,
+        applied: Option<&AppliedEntry>,
     ) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, POSITION, position);
         if let Some(membership) = membership {
             ops.put(META, MEMBERSHIP, membership);
@@ -374,7 +374,7 @@ impl Ledger {
     }
 
     /// From now on there is room for this, with so many MiB free: where there is little, what can be done without is not written.
-    pub fn has_room(&self, takes: Takes, free_mib: u64) {
+    pub fn has_room(&self, takes: WriteMode, free_mib: u64) {
         *self.0.room.write() = (takes, free_mib);
     }
 
@@ -384,9 +384,9 @@ impl Ledger {
     }
 
     /// That there is room for this, and for what takes more.
-    pub(super) fn check_room(&self, least: Takes) -> Result<(), Error> {
+    pub(super) fn check_room(&self, least: WriteMode) -> Result<(), Error> {
         let (takes, free_mib) = *self.0.room.read();
-        if takes == Takes::All || takes == least {
+        if takes == WriteMode::All || takes == least {
             return Ok(());
         }
         Err(Error::NoRoom { path: self.generation().database.path().to_owned(), free_mib })
@@ -394,13 +394,13 @@ impl Ledger {
 
     /// Writes something, synced: whether the disk takes writes. All that was written before is synced with it.
     pub async fn probe(&self) -> Result<(), Error> {
-        self.check_room(Takes::All)?;
-        let mut ops = Ops::new();
+        self.check_room(WriteMode::All)?;
+        let mut ops = WriteOps::new();
         ops.put(META, PROBE, Bytes::new());
         self.write(ops, Durability::Synced).await
     }
 
-    pub(super) async fn write(&self, ops: Ops, durability: Durability) -> Result<(), Error> {
+    pub(super) async fn write(&self, ops: WriteOps, durability: Durability) -> Result<(), Error> {
         self.generation().writer.write(ops, durability).await
     }
 
@@ -422,7 +422,7 @@ impl Ledger {
 
 /// What a step of dropping did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct RetentionProgress {
     /// How many exchanges lost their signed bytes.
     pub dropped: usize,
     /// Whether more may be due.
@@ -449,18 +449,18 @@ impl Ledger {
     /// Drops the signed bytes of exchanges whose verdict is older than `retention`, by [`Self::retention_time`]; looks
     /// at so many exchanges, and a block more. Does nothing while a snapshot is read: it promises what was there when
     /// it began.
-    pub async fn drop_due(&self, retention: Span, most: usize) -> Result<Step, Error> {
-        if self.check_room(Takes::NothingNew).is_err() {
-            return Ok(Step { dropped: 0, more: false });
+    pub async fn drop_due(&self, retention: Span, most: usize) -> Result<RetentionProgress, Error> {
+        if self.check_room(WriteMode::NothingNew).is_err() {
+            return Ok(RetentionProgress { dropped: 0, more: false });
         }
         let _changing = self.0.changing.lock().await;
         let (generation, now) = (self.generation(), self.retention_time());
         let database = &generation.database;
-        let mut step = Step { dropped: 0, more: false };
+        let mut step = RetentionProgress { dropped: 0, more: false };
         if self.0.read.load(Ordering::SeqCst) > 0 {
             return Ok(step);
         }
-        let (mut ops, mut seen) = (Ops::new(), 0);
+        let (mut ops, mut seen) = (WriteOps::new(), 0);
         let from = kept_from(database)?;
         for stored in database.range(BLOCKS, &from.to_be_bytes(), None, Order::Ascending)? {
             let block = parse(database, Block::parse(&stored?.1))?;
@@ -526,7 +526,7 @@ impl Records {
     ///
     /// If there is no such entry, or the disk fails.
     pub fn up_to(self, sequence: u64, position: &[u8]) -> Result<Self, Error> {
-        let state = stood(&self.generation.database, sequence)?;
+        let state = state_at(&self.generation.database, sequence)?;
         Ok(Self { state, position: Some(position.to_vec()), ..self })
     }
 
@@ -536,14 +536,14 @@ impl Records {
     /// Of what the reader has already nothing comes but up to where it goes, if it is of this ledger.
     pub fn read<E: From<Error>>(
         &self,
-        held: Option<Held>,
+        held: Option<LedgerPosition>,
         sink: &mut dyn FnMut(Record<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let database = &self.generation.database;
         sink(Record::State(&self.state.to_bytes()))?;
         let held = match held {
             Some(held) if self.begins_with(&held)? => held,
-            _ => Held { sequence: 0, exchanges: 0, history: State::empty().history },
+            _ => LedgerPosition { sequence: 0, exchanges: 0, history: State::empty().history },
         };
         if held.sequence > 0 {
             sink(Record::Held(&held.to_bytes()))?;
@@ -571,7 +571,7 @@ impl Records {
         Ok(())
     }
 
-    fn begins_with(&self, held: &Held) -> Result<bool, Error> {
+    fn begins_with(&self, held: &LedgerPosition) -> Result<bool, Error> {
         let there = (1..=self.state.sequence).contains(&held.sequence);
         let block = if there { block(&self.generation.database, held.sequence)? } else { None };
         Ok(block.is_some_and(|block| block.history == held.history))
@@ -584,14 +584,14 @@ pub enum Record<'b> {
     Block(&'b [u8]),
     Exchange(&'b [u8]),
     State(&'b [u8]),
-    /// What does not come, because the receiver has it: up to where ([`Held`]).
+    /// What does not come, because the receiver has it: up to where ([`LedgerPosition`]).
     Held(&'b [u8]),
 }
 
 impl Exchanges for Ledger {
     type Error = Error;
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<Standing>, Error> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
         standing(&self.generation().database, exchange)
     }
 
@@ -621,7 +621,7 @@ impl Nodes for Tree<'_> {
 }
 
 /// Where the ledger stood after the entry `to`.
-pub(super) fn stood(database: &Database, to: u64) -> Result<State, Error> {
+pub(super) fn state_at(database: &Database, to: u64) -> Result<State, Error> {
     if to == 0 {
         return Ok(State::empty());
     }
@@ -633,9 +633,9 @@ pub(super) fn stood(database: &Database, to: u64) -> Result<State, Error> {
 }
 
 /// How the exchange stands, if it is decided.
-pub(super) fn standing(database: &Database, id: &ExchangeId) -> Result<Option<Standing>, Error> {
+pub(super) fn standing(database: &Database, id: &ExchangeId) -> Result<Option<ExchangeStatus>, Error> {
     let bytes = database.get(EXCHANGES, id.as_bytes())?;
-    bytes.map(|bytes| parse(database, packed::standing(*id, &bytes))).transpose()
+    bytes.map(|bytes| parse(database, packed_exchange::standing(*id, &bytes))).transpose()
 }
 
 pub(super) fn exchange(database: &Database, id: &ExchangeId) -> Result<Option<Exchange>, Error> {
@@ -672,7 +672,7 @@ fn unpack(database: &Database, id: &ExchangeId, record: &[u8]) -> Result<Exchang
         };
         database.get(CERTIFICATES, digest.as_bytes())?.ok_or_else(missing).map_err(Unpacking::Store)
     };
-    match packed::unpack(*id, record, &mut certificate) {
+    match packed_exchange::unpack(*id, record, &mut certificate) {
         Ok(exchange) => Ok(exchange),
         Err(Unpacking::Store(error)) => Err(error),
         Err(Unpacking::Record(error)) => parse(database, Err(error)),
@@ -697,19 +697,19 @@ impl From<Error> for Unpacking {
     }
 }
 
-fn put_applied(ops: &mut Ops, database: &Database, applied: &Applied) -> Result<(), Error> {
+fn put_applied(ops: &mut WriteOps, database: &Database, applied: &AppliedEntry) -> Result<(), Error> {
     ops.put(META, STATE, applied.state.to_bytes());
     put_block(ops, &applied.block);
     put_nodes(ops, &applied.nodes);
     applied.exchanges.iter().try_for_each(|exchange| put_exchange(ops, database, exchange))
 }
 
-pub(super) fn put_block(ops: &mut Ops, block: &Block) {
+pub(super) fn put_block(ops: &mut WriteOps, block: &Block) {
     ops.put(BLOCKS, block.sequence.to_be_bytes(), block.to_bytes());
     revocations::put(ops, &block.revocations, block.time);
 }
 
-pub(super) fn put_nodes(ops: &mut Ops, nodes: &[(u8, u64, Digest)]) {
+pub(super) fn put_nodes(ops: &mut WriteOps, nodes: &[(u8, u64, Digest)]) {
     for (level, index, hash) in nodes {
         ops.put(NODES, node_key(*level, *index), hash.as_bytes().to_vec());
     }
@@ -717,12 +717,12 @@ pub(super) fn put_nodes(ops: &mut Ops, nodes: &[(u8, u64, Digest)]) {
 
 /// Puts an exchange as its last round has it. How the round before had it stays, beside it; that must be in the database
 /// already.
-pub(super) fn put_exchange(ops: &mut Ops, database: &Database, exchange: &Exchange) -> Result<(), Error> {
+pub(super) fn put_exchange(ops: &mut WriteOps, database: &Database, exchange: &Exchange) -> Result<(), Error> {
     let Leaf { exchange: id, round, .. } = exchange.leaf;
     if round > Round::FIRST
         && let Some(record) = database.get(EXCHANGES, id.as_bytes())?
     {
-        let before = parse(database, packed::standing(id, &record))?;
+        let before = parse(database, packed_exchange::standing(id, &record))?;
         ops.put(EARLIER, round_key(&id, before.round), record);
     }
     put_record(ops, database, EXCHANGES, exchange)
@@ -730,14 +730,14 @@ pub(super) fn put_exchange(ops: &mut Ops, database: &Database, exchange: &Exchan
 
 /// Certificates that the database has already are not written again.
 pub(super) fn put_record(
-    ops: &mut Ops,
+    ops: &mut WriteOps,
     database: &Database,
     column: Column,
     exchange: &Exchange,
 ) -> Result<(), Error> {
     let Leaf { exchange: id, round, .. } = exchange.leaf;
     let key = if column == EARLIER { round_key(&id, round) } else { id.as_bytes().to_vec() };
-    let packed = packed::pack(exchange);
+    let packed = packed_exchange::pack(exchange);
     for (digest, certificate) in packed.certificates {
         if database.get(CERTIFICATES, digest.as_bytes())?.is_none() {
             ops.put(CERTIFICATES, digest.as_bytes(), certificate.to_vec());

@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! - [`Folder`] is the data folder. It belongs to one node of one cluster, and to one process at a time.
+//! - [`DataDir`] is the data folder. It belongs to one node of one cluster, and to one process at a time.
 //! - [`Database`] is one RocksDB with named columns. `log` holds Raft's entries and vote, `ledger` all that is
 //!   replicated, `witness` all that this node has signed or promised. They are separate so that each is synced
 //!   for its own reasons only, and so that Raft can never rewrite what this node has signed.
@@ -21,17 +21,17 @@
 //!
 //! - What was answered as [`Durability::Synced`] survives a crash of process or machine ([`Writer::start`];
 //!   `consensus::log_store` is killed over and over for it).
-//! - The operations of one [`Ops`] are on disk together or not at all ([`Database`]).
+//! - The operations of one [`WriteOps`] are on disk together or not at all ([`Database`]).
 //! - A database opens without what a power cut kept from being written to its end, which was never answered as synced
 //!   ([`Database::open`], test `a_last_record_of_which_pages_were_never_written_is_dropped`). Records that are missing before
 //!   others of the same file are not passed over (test `records_that_are_missing_before_others_are_told_and_not_skipped`), and nothing that
 //!   others sent is taken for a record (test `what_looks_like_a_record_in_what_others_sent_is_none`).
 //! - After one failed write nothing more is written ([`Writer::start`], test
 //!   `after_a_failed_write_nothing_more_is_written`).
-//! - A folder that belongs to another node, cluster or process is left as it was ([`Folder::open`]).
-//! - On a disk that is full the databases open in the room that was kept for that ([`Reserve`]), and what can be done without is not written
+//! - A folder that belongs to another node, cluster or process is left as it was ([`DataDir::open`]).
+//! - On a disk that is full the databases open in the room that was kept for that ([`DiskReserve`]), and what can be done without is not written
 //!   ([`Ledger::has_room`]).
-//! - Memory for blocks and write buffers is bounded, whatever lies on disk ([`Memory`]).
+//! - Memory for blocks and write buffers is bounded, whatever lies on disk ([`MemoryBudget`]).
 
 mod archive;
 #[cfg(test)]
@@ -39,35 +39,35 @@ mod compatibility;
 mod database;
 mod erasure;
 mod error;
-mod find;
-mod folder;
+mod search;
+mod data_dir;
 mod generation;
 mod history;
-mod ids;
+mod id_pages;
 mod ledger;
 pub mod metrics;
-mod ops;
-mod packed;
-mod proved;
-mod reserve;
+mod write_batch;
+mod packed_exchange;
+mod proof_watermark;
+mod disk_reserve;
 mod revocations;
-mod torn;
+mod torn_writes;
 mod undo;
 mod writer;
 
 pub use archive::Archive;
-pub use database::{Column, Database, Entries, KeyValue, Memory, Order, View};
+pub use database::{Column, Database, Entries, KeyValue, MemoryBudget, Order, View};
 pub use erasure::Erasure;
 pub use error::Error;
-pub use folder::{Folder, Identity};
-pub use generation::{Home, Ready, Staging};
-pub use history::{Append, Completeness, EpochState, History, KeptLeaf, LoggedEntry};
-pub use ids::IdPage;
-pub use ledger::{Ledger, Record, Records, Step, VerifiedToken};
-pub use ops::Ops;
+pub use data_dir::{DataDir, DataDirOwner};
+pub use generation::{LedgerLocation, ReadyGeneration, StagingGeneration};
+pub use history::{AppendMode, Completeness, EpochState, History, StoredLeaf, LoggedEntry};
+pub use id_pages::IdPage;
+pub use ledger::{Ledger, Record, Records, RetentionProgress, VerifiedToken};
+pub use write_batch::WriteOps;
 #[cfg(test)]
-pub(crate) use packed::pack;
-pub use reserve::{Reserve, Space, Takes};
+pub(crate) use packed_exchange::pack;
+pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
 pub(crate) use writer::Sink;
 pub use writer::{Durability, Handle, Writer};
 

@@ -7,7 +7,7 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use parking_lot::RwLock;
 
 use super::ledger::META;
-use super::{Database, Error, Ops, Order};
+use super::{Database, Error, WriteOps, Order};
 
 /// Before the SHA-256 of a certificate: how it was revoked.
 const REVOKED: &[u8] = b"revoked ";
@@ -15,9 +15,9 @@ const REVOKED: &[u8] = b"revoked ";
 const RECORDED: &[u8] = b"revocation time ";
 
 /// The certificates, in memory: each command asks for them.
-pub(super) struct Revoked(RwLock<HashSet<Digest>>);
+pub(super) struct RevokedCertificates(RwLock<HashSet<Digest>>);
 
-impl Revoked {
+impl RevokedCertificates {
     pub(super) fn read(database: &Database) -> Result<Self, Error> {
         Ok(Self(RwLock::new(certificates(database)?)))
     }
@@ -66,7 +66,7 @@ pub(super) fn recorded(database: &Database, certificate: &Digest) -> Result<Opti
     Ok(millis.and_then(|millis| Timestamp::from_millis(u64::from_be_bytes(millis.try_into().ok()?))))
 }
 
-pub(super) fn put(ops: &mut Ops, revocations: &[Vec<u8>], time: Timestamp) {
+pub(super) fn put(ops: &mut WriteOps, revocations: &[Vec<u8>], time: Timestamp) {
     for revocation in revocations {
         if let Some(certificate) = certificate(revocation) {
             ops.put(META, [REVOKED, certificate.as_bytes()].concat(), revocation.clone());

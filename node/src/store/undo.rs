@@ -7,10 +7,10 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::leaf::Round;
 
 use super::ledger::{
-    BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, stood,
+    BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
-use super::{Durability, Error, Ledger, Ops, Order, proved, revocations};
-use crate::consensus::era::Footing;
+use super::{Durability, Error, Ledger, WriteOps, Order, proof_watermark, revocations};
+use crate::consensus::reset_numbering::ResetPosition;
 use crate::ledger::Block;
 
 impl Ledger {
@@ -29,7 +29,7 @@ impl Ledger {
     /// # Errors
     ///
     /// As [`Ledger::undo`].
-    pub async fn undo_into(&self, to: u64, footing: &Footing) -> Result<(), Error> {
+    pub async fn undo_into(&self, to: u64, footing: &ResetPosition) -> Result<(), Error> {
         self.home().folder().raise()?;
         self.undo_with(to, footing.position.clone(), Some(footing.membership.clone())).await
     }
@@ -37,13 +37,13 @@ impl Ledger {
     async fn undo_with(&self, to: u64, position: Bytes, membership: Option<Bytes>) -> Result<(), Error> {
         let _paused = self.pause().await;
         let generation = self.generation();
-        let (database, mut ops) = (&generation.database, Ops::new());
+        let (database, mut ops) = (&generation.database, WriteOps::new());
         let corrupt = |reason: String| Error::Corrupt { path: database.path().to_owned(), reason };
         let block = |sequence| {
             let missing = || corrupt(format!("block {sequence} is missing"));
             self.block(sequence)?.ok_or_else(missing)
         };
-        let state = stood(database, to)?;
+        let state = state_at(database, to)?;
         let mut undone: BTreeMap<ExchangeId, Round> = BTreeMap::new();
         for sequence in to.saturating_add(1)..=self.state().sequence {
             let Block { leaves, revocations, .. } = block(sequence)?;
@@ -78,8 +78,8 @@ impl Ledger {
         }
         ops.put(META, STATE, state.to_bytes()).put(META, POSITION, position);
         let next = to.saturating_add(1);
-        if proved::from(database)? > next {
-            proved::put(&mut ops, next, &state.history);
+        if proof_watermark::from(database)? > next {
+            proof_watermark::put(&mut ops, next, &state.history);
         }
         for (key, most) in [(DROPPED, next), (TAKEN, to)] {
             let held = database.get(META, key)?.and_then(|bytes| bytes.try_into().ok());

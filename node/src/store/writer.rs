@@ -24,7 +24,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Database, Error, Ops, Store, metrics};
+use super::{Database, Error, WriteOps, Store, metrics};
 
 /// How many writes may wait; whoever comes next waits for a place.
 const QUEUE: usize = 1024;
@@ -43,7 +43,7 @@ pub enum Durability {
 /// Where a writer's batches go: a database, or in tests a disk that is slow or broken.
 pub(crate) trait Sink: Send + 'static {
     /// Makes all changes together, in order, and syncs them if `durability` says so.
-    fn write(&mut self, ops: &mut dyn Iterator<Item = &Ops>, durability: Durability) -> Result<(), Error>;
+    fn write(&mut self, ops: &mut dyn Iterator<Item = &WriteOps>, durability: Durability) -> Result<(), Error>;
 
     /// Syncs all that was written.
     fn flush(&mut self) -> Result<(), Error>;
@@ -138,7 +138,7 @@ impl Handle {
     /// # Errors
     ///
     /// The error that stopped the writer, or [`Error::Closed`].
-    pub async fn write(&self, ops: Ops, durability: Durability) -> Result<(), Error> {
+    pub async fn write(&self, ops: WriteOps, durability: Durability) -> Result<(), Error> {
         let (sender, receiver) = oneshot::channel();
         self.write_then(ops, durability, move |result| _ = sender.send(result)).await?;
         receiver.await.unwrap_or_else(|_| Err(self.ended()))
@@ -152,7 +152,7 @@ impl Handle {
     /// The error that stopped the writer, or [`Error::Closed`]: then nothing is queued, and `then` is dropped.
     pub async fn write_then(
         &self,
-        ops: Ops,
+        ops: WriteOps,
         durability: Durability,
         then: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Result<(), Error> {
@@ -178,7 +178,7 @@ enum Item {
 }
 
 struct Write {
-    ops: Ops,
+    ops: WriteOps,
     durability: Durability,
     then: Box<dyn FnOnce(Result<(), Error>) + Send>,
 }
@@ -262,7 +262,7 @@ mod tests {
     impl Sink for Disk {
         fn write(
             &mut self,
-            ops: &mut dyn Iterator<Item = &Ops>,
+            ops: &mut dyn Iterator<Item = &WriteOps>,
             durability: Durability,
         ) -> Result<(), Error> {
             self.leave.recv().unwrap()?;
@@ -296,7 +296,7 @@ mod tests {
 
     impl Bench {
         async fn queue(&self, number: usize, durability: Durability) {
-            let mut ops = Ops::new();
+            let mut ops = WriteOps::new();
             ops.put(A, [0], vec![0]);
             let events = Arc::clone(&self.events);
             let note = move |result: Result<(), Error>| {
@@ -366,11 +366,11 @@ mod tests {
         let bench = bench();
         bench.queue(0, Durability::Buffered).await;
         bench.leave.send(Err(full())).unwrap();
-        let waiting = bench.handle.write(Ops::new(), Durability::Buffered).await;
+        let waiting = bench.handle.write(WriteOps::new(), Durability::Buffered).await;
         assert_eq!(waiting, Err(full()), "queued behind the failure");
         // The thread has ended, and nobody gave leave for another write.
         assert_eq!(bench.thread.join().unwrap(), Err(full()));
-        assert_eq!(bench.handle.write(Ops::new(), Durability::Synced).await, Err(full()));
+        assert_eq!(bench.handle.write(WriteOps::new(), Durability::Synced).await, Err(full()));
         assert_eq!(*bench.events.lock(), [Event::Answered(0, false)]);
         assert_eq!(*bench.fatal.lock(), Some(full()), "the node was told to stop");
     }
@@ -379,11 +379,11 @@ mod tests {
     async fn a_panic_in_an_answer_stops_the_node_too() {
         let bench = bench();
         bench.leave.send(Ok(())).unwrap();
-        bench.handle.write_then(Ops::new(), Durability::Buffered, |_| panic!("on purpose")).await.unwrap();
+        bench.handle.write_then(WriteOps::new(), Durability::Buffered, |_| panic!("on purpose")).await.unwrap();
         let broken = Error::Panicked { store: "log" };
         assert_eq!(bench.thread.join().unwrap(), Err(broken.clone()));
         assert_eq!(*bench.fatal.lock(), Some(broken.clone()));
-        assert_eq!(bench.handle.write(Ops::new(), Durability::Buffered).await, Err(broken));
+        assert_eq!(bench.handle.write(WriteOps::new(), Durability::Buffered).await, Err(broken));
     }
 
     #[tokio::test]
@@ -391,7 +391,7 @@ mod tests {
         let bench = bench();
         bench.handle.close().await;
         bench.thread.join().unwrap().unwrap();
-        let refused = bench.handle.write(Ops::new(), Durability::Buffered).await;
+        let refused = bench.handle.write(WriteOps::new(), Durability::Buffered).await;
         assert_eq!(refused, Err(Error::Closed { store: "log" }));
         assert_eq!(*bench.fatal.lock(), None, "closing is no failure");
     }

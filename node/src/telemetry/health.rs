@@ -15,10 +15,10 @@ use tonic_health::pb::health_server::{Health as Answers, HealthServer};
 use tonic_health::server::HealthReporter;
 use tracing::{info, warn};
 
-use super::Own;
-use crate::contact::Contact;
-use crate::host::beat;
-use crate::host::notify::Manager;
+use super::LocalStatus;
+use crate::contact::RequestCoordinator;
+use crate::host::ticker;
+use crate::host::systemd_notify::SystemdNotifier;
 
 /// How often it is looked at while all is right. A change of leader or a drain is seen at once.
 const EVERY: Duration = Duration::from_secs(1);
@@ -98,29 +98,29 @@ async fn report(reporter: &HealthReporter, ready: bool) {
 }
 
 pub struct Service {
-    pub own: Own,
+    pub own: LocalStatus,
     pub reporter: HealthReporter,
-    pub manager: Manager,
+    pub manager: SystemdNotifier,
     /// Only the current epoch speaks for the process.
     pub is_current: Arc<AtomicBool>,
 }
 
 impl Service {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
-        let Contact { consensus, drain, .. } = &self.own.contact;
+        let RequestCoordinator { consensus, drain, .. } = &self.own.contact;
         let (mut disk, mut drained, mut leader) = (None, drain.watch(), consensus.watch_leader());
         let mut next_disk = Instant::now();
         loop {
             let looking = async {
                 if next_disk <= Instant::now() {
                     disk = self.try_disk().await;
-                    next_disk = beat::next(DISK_EVERY);
+                    next_disk = ticker::next(DISK_EVERY);
                 }
                 self.look(disk.clone()).await
             };
             // Whoever watches is told that this node stops, however long its disk takes: soon after that the connections are closed.
             let (not_ready, checks) = tokio::select! {
-                () = crate::host::halt::halted(&mut stop) => break,
+                () = crate::host::shutdown::halted(&mut stop) => break,
                 looked = looking => looked,
             };
             gauge!("fairpost_has_leader").set(if consensus.leader().is_some() { 1.0 } else { 0.0 });
@@ -128,10 +128,10 @@ impl Service {
                 report(&self.reporter, not_ready.is_none()).await;
                 self.manager.status(&self.words(not_ready.as_deref()));
             }
-            let next = beat::next(if not_ready.is_none() { EVERY } else { AGAIN });
+            let next = ticker::next(if not_ready.is_none() { EVERY } else { AGAIN });
             self.own.health.set(not_ready, checks);
             tokio::select! {
-                () = crate::host::halt::halted(&mut stop) => break,
+                () = crate::host::shutdown::halted(&mut stop) => break,
                 Ok(()) = leader.changed() => {}
                 Ok(()) = drained.changed() => {}
                 () = sleep_until(next) => {}
@@ -144,13 +144,13 @@ impl Service {
 
     /// Why the node is not ready, the reason that matters most, and all that was looked at.
     async fn look(&self, disk: Option<String>) -> (Option<String>, Vec<Check>) {
-        let Contact { consensus, witness, drain, .. } = &self.own.contact;
+        let RequestCoordinator { consensus, witness, drain, .. } = &self.own.contact;
         let raft = (!consensus.is_healthy().await).then(|| {
             "Raft does not answer: either it has stopped (see this server's log), or it is blocked on a hung disk".to_owned()
         });
         let leader = match consensus.leader() {
             None => Some("no leader is known"),
-            Some(_) if consensus.leads_nobody() => {
+            Some(_) if consensus.leads_without_quorum() => {
                 Some("this server is the leader, but no majority answers it: the others may follow another leader")
             }
             Some(_) => None,
@@ -180,7 +180,7 @@ impl Service {
         if let Some(reason) = not_ready {
             return format!("not ready: {reason}");
         }
-        let Contact { consensus, view, .. } = &self.own.contact;
+        let RequestCoordinator { consensus, view, .. } = &self.own.contact;
         let leader = consensus.leader().and_then(|leader| usize::try_from(leader.id).ok());
         let leader = leader.and_then(|index| view.members().get(index));
         format!("ready; leader {}", leader.map_or("not known", |member| &member.name))

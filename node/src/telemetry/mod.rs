@@ -11,7 +11,7 @@
 //! | `/` | the status page: how the cluster is, as this node sees it |
 //!
 //! It is there from the start of the process to its end: while the node waits for the key ceremony or for its peers,
-//! recovers, and where its share is closed; and it says which ([`Life`]).
+//! recovers, and where its share is closed; and it says which ([`Lifecycle`]).
 //!
 //! # Guarantees
 //!
@@ -23,15 +23,15 @@
 pub(crate) mod acknowledgements;
 pub mod assess;
 pub mod health;
-mod life;
+mod lifecycle;
 mod listener;
 mod members;
-mod own;
+mod local_status;
 mod page;
 mod recorder;
 mod routes;
 mod verdicts;
-pub mod vitals;
+pub mod sampled_gauges;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ use metrics_exporter_prometheus::BuildError;
 use tokio::net::TcpListener;
 
 pub use acknowledgements::Acknowledgements;
-pub use life::{Life, Running};
-pub use own::Own;
+pub use lifecycle::{Lifecycle, RunningState};
+pub use local_status::LocalStatus;
 pub use recorder::{Exporter, Gauges};
 pub use verdicts::{Handle as Verdicts, Service as CountVerdicts};
 
@@ -77,7 +77,7 @@ pub struct Handle(Arc<Shared>);
 struct Shared {
     options: Options,
     metrics: Exporter,
-    life: ArcSwap<Life>,
+    life: ArcSwap<Lifecycle>,
 }
 
 impl Service {
@@ -92,7 +92,7 @@ impl Service {
         };
         let metrics = recorder::start()?;
         let handle =
-            Handle(Arc::new(Shared { options, metrics, life: ArcSwap::from_pointee(Life::Starting) }));
+            Handle(Arc::new(Shared { options, metrics, life: ArcSwap::from_pointee(Lifecycle::Starting) }));
         Ok((Self { listener, handle: handle.clone() }, handle))
     }
 
@@ -108,7 +108,7 @@ impl Service {
 }
 
 impl Handle {
-    pub fn is(&self, life: Life) {
+    pub fn is(&self, life: Lifecycle) {
         self.0.life.store(Arc::new(life));
     }
 

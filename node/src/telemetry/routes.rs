@@ -20,7 +20,7 @@ use tower::ServiceExt as _;
 
 use super::assess::{self, Node};
 use super::verdicts::Counts;
-use super::{Handle, Life, page};
+use super::{Handle, Lifecycle, page};
 use crate::host::clock;
 use crate::telemetry::health::Check;
 
@@ -196,9 +196,9 @@ async fn status(State(node): State<Handle>) -> Response<Body> {
     }
 }
 
-fn form(node: &Handle, life: &Life) -> Form {
+fn form(node: &Handle, life: &Lifecycle) -> Form {
     let (version, stage, checks) = (VERSION, life.word(), life.checks());
-    let Life::Running(running) = life else {
+    let Lifecycle::Running(running) = life else {
         let options = &node.0.options;
         let node = Node {
             name: options.name.clone(),
@@ -224,7 +224,7 @@ async fn status_page(State(node): State<Handle>) -> Response<Body> {
     let life = node.0.life.load_full();
     let (checks, not_ready) = (life.checks(), life.not_ready());
     let (report, recent, log_size) = match &*life {
-        Life::Running(running) => {
+        Lifecycle::Running(running) => {
             let (recent, ledger) = (running.verdicts.recent(clock::now()), &running.own.contact.ledger);
             (Some(running.report().await), Some(recent), Some(ledger.state().log.size()))
         }

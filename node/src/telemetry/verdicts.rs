@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) type Counts = [u64; 4];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Recent {
+pub(super) struct RecentVerdicts {
     pub(super) hour: Counts,
     pub(super) since_start: Counts,
     /// All kinds together in each minute of the last hour, the oldest first.
@@ -64,7 +64,7 @@ impl Counted {
         }
     }
 
-    fn recent(&self, now: Timestamp) -> Recent {
+    fn recent(&self, now: Timestamp) -> RecentVerdicts {
         let this = now.millis() / MINUTE;
         let first = (this + 1).saturating_sub(HOUR);
         let mut hour = Counts::default();
@@ -74,7 +74,7 @@ impl Counted {
             counts.iter().sum()
         });
         let minutes = minutes.collect();
-        Recent { hour, since_start: self.since_start, minutes }
+        RecentVerdicts { hour, since_start: self.since_start, minutes }
     }
 }
 
@@ -87,7 +87,7 @@ pub struct Service {
 pub struct Handle(Arc<Mutex<Counted>>);
 
 impl Handle {
-    pub(super) fn recent(&self, now: Timestamp) -> Recent {
+    pub(super) fn recent(&self, now: Timestamp) -> RecentVerdicts {
         self.0.lock().recent(now)
     }
 }

@@ -26,21 +26,21 @@ use tokio::time::{self, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
 use super::bundle::CertificateBundle;
-use super::disk::{Disk, Error, FirstSeen};
+use super::disk_inputs::{DiskInputs, Error, RaftLogAccess};
 use super::engine::{
-    Added, Engine, Member, Message, Now, PARTED_TIME, Past, ROUND_TIME, Report, VOTED_TOGETHER, Write,
+    AddVoteResult, Engine, Member, Message, ClockReading, PARTED_TIME, SignedHistory, ROUND_TIME, Report, VOTED_TOGETHER, Write,
 };
 use super::handle::Handle;
 use super::inbox::{Inbox, Senders, inbox};
 use super::records::SigningState;
-use super::refusals::{Asked, Refusals};
-use super::signs::Signs;
+use super::refusals::{SignatureKind, Refusals};
+use super::fork_signals::ForkSignals;
 use super::store::Store;
-use super::tally::Received;
-use super::waiting::Waiting;
+use super::tally::ReceivedVote;
+use super::waiters::CertificateWaiters;
 use super::{blame, metrics};
-use crate::host::beat;
-use crate::host::halt::halted;
+use crate::host::ticker;
+use crate::host::shutdown::halted;
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::keys::KeySource;
 use crate::members::Members;
@@ -67,11 +67,11 @@ pub struct Options {
     pub identity: Arc<SigningKey>,
     pub share: Box<dyn KeySource + Sync>,
     pub ledger: Ledger,
-    pub log: Arc<dyn FirstSeen>,
+    pub log: Arc<dyn RaftLogAccess>,
     pub members: Arc<dyn Members>,
     pub blame: blame::Handle,
     /// Tells of entries that do not follow what is here.
-    pub signs: Signs,
+    pub signs: ForkSignals,
     /// Hears to which of the ledger's entries this node must go back, if it must.
     pub back: watch::Sender<Option<u64>>,
     pub clock: fn() -> Timestamp,
@@ -80,24 +80,24 @@ pub struct Options {
     pub incomplete: usize,
 }
 
-pub(super) struct Ask {
+pub(super) struct StatementRequest {
     pub(super) exchange: ExchangeId,
     pub(super) round: Round,
     pub(super) answer: oneshot::Sender<Result<Cose<Statement>, Error>>,
 }
 
 /// What was handed over, and who waits until it is kept.
-pub(super) type Keep = (CertificateBundle, oneshot::Sender<()>);
+pub(super) type StoreBundleRequest = (CertificateBundle, oneshot::Sender<()>);
 /// A member, and the newest that it holds of this one.
-type Told = (u16, Option<Vec<u8>>);
+type RollbackReply = (u16, Option<Vec<u8>>);
 /// A member, an entry, and whether this server can't have the one that the member has behind it.
 type Parted = (u16, u64, bool);
 
 /// What the task and the handles share: the engine behind its one lock, and whom its messages are for.
 pub(super) struct Shared {
-    engine: Mutex<Engine<Disk>>,
+    engine: Mutex<Engine<DiskInputs>>,
     /// The same that the engine reads: for who needs no more than that.
-    pub(super) past: Past<Disk>,
+    pub(super) past: SignedHistory<DiskInputs>,
     pub(super) share: Box<dyn KeySource + Sync>,
     /// The latest shares: a client that hedges has several contacts ask for the same one.
     pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), Share>>,
@@ -105,10 +105,10 @@ pub(super) struct Shared {
     pub(super) refusals: Refusals,
     /// The last entry all of whose leaves are certified.
     pub(super) certified: watch::Sender<u64>,
-    pub(super) received: Senders<Received>,
+    pub(super) received: Senders<ReceivedVote>,
     pub(super) acknowledged: Senders<Cose<Acknowledgement>>,
-    pub(super) asked: mpsc::Sender<Ask>,
-    pub(super) handed: mpsc::Sender<Keep>,
+    pub(super) asked: mpsc::Sender<StatementRequest>,
+    pub(super) handed: mpsc::Sender<StoreBundleRequest>,
     pub(super) clock: fn() -> Timestamp,
     /// The share was opened: the others are to be asked.
     pub(super) opened: Notify,
@@ -124,10 +124,10 @@ pub(super) struct Shared {
 
 impl Shared {
     /// Hands an event to the engine, and sends what that says right away. What it wants written waits for the task.
-    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<Disk>) -> T) -> T {
+    pub(super) fn engine<T>(&self, event: impl FnOnce(&mut Engine<DiskInputs>) -> T) -> T {
         let (outcome, messages, has_writes) = {
             let mut engine = self.engine.lock();
-            engine.at(Now { instant: Instant::now(), clock: (self.clock)() });
+            engine.at(ClockReading { instant: Instant::now(), clock: (self.clock)() });
             let outcome = event(&mut engine);
             (outcome, engine.take_messages(), engine.has_writes())
         };
@@ -148,7 +148,7 @@ impl Shared {
             Message::Acknowledge(acknowledgements) => self.members.acknowledge(acknowledgements),
             Message::Ask(sequence) => self.members.ask(self.others().collect(), sequence),
             Message::Note { signer, number, bytes } => self.store().note(signer, number, &bytes),
-            Message::SetBack => self.past.facts.log.set_back(),
+            Message::SetBack => self.past.facts.log.mark_rolled_back(),
             Message::Wake(exchange) => self.past.facts.waiting.wake(&exchange),
             Message::WakeAll => self.past.facts.waiting.wake_all(),
             Message::TakenUp => self.called.notify_one(),
@@ -208,10 +208,10 @@ impl Shared {
 
 pub struct Actor {
     pub(super) shared: Arc<Shared>,
-    received: Inbox<Received>,
+    received: Inbox<ReceivedVote>,
     acknowledged: Inbox<Cose<Acknowledgement>>,
-    asked: mpsc::Receiver<Ask>,
-    handed: mpsc::Receiver<Keep>,
+    asked: mpsc::Receiver<StatementRequest>,
+    handed: mpsc::Receiver<StoreBundleRequest>,
 }
 
 impl Actor {
@@ -234,9 +234,9 @@ impl Actor {
             }
             _ => {}
         }
-        let disk = Disk { store, ledger, log, signs, waiting: Arc::<Waiting>::default() };
-        let past = Past { member: Member { view, index, identity }, facts: disk };
-        let now = Now { instant: Instant::now(), clock: clock() };
+        let disk = DiskInputs { store, ledger, log, signs, waiting: Arc::<CertificateWaiters>::default() };
+        let past = SignedHistory { member: Member { view, index, identity }, facts: disk };
+        let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(Shared {
             engine: Mutex::new(Engine::new(past.clone(), state, incomplete, now)),
             past,
@@ -270,7 +270,7 @@ impl Actor {
         let mut next = resumed.end;
         self.shared.engine(|engine| engine.acknowledge(resumed))?;
         let (mut inquiry, mut parted) = (self.inquire(), FuturesUnordered::new());
-        let mut repair = beat::next(MISSING);
+        let mut repair = ticker::next(MISSING);
         let (mut seen, mut over) = (0, Vec::new());
         loop {
             let last = *ledger.borrow_and_update();
@@ -314,7 +314,7 @@ impl Actor {
                 () = self.shared.opened.notified() => inquiry = self.inquire(),
                 () = self.shared.called.notified() => {}
                 Some((member, last, is_parted)) = parted.next() => {
-                    self.shared.engine(|engine| engine.hear_parted(member, last, is_parted));
+                    self.shared.engine(|engine| engine.on_divergence_reply(member, last, is_parted));
                 }
                 () = sleep_until(repair) => {
                     self.shared.engine(|engine| {
@@ -325,7 +325,7 @@ impl Actor {
                     self.sync().await?;
                     let asked = self.shared.engine(|engine| engine.repair());
                     parted.extend(self.look_for_branch()?);
-                    repair = beat::next(if asked { MISSING } else { REST });
+                    repair = ticker::next(if asked { MISSING } else { REST });
                     continue;
                 }
             }
@@ -351,7 +351,7 @@ impl Actor {
             Write::Ballots { choices, receipts, .. } => store.choose(choices, receipts).await?,
             Write::Certificates { tallies, vouched } => {
                 if let Some(sequence) = vouched {
-                    store.vouch(*sequence);
+                    store.set_checkpoint(*sequence);
                 }
                 store.put_certificates(tallies).await?;
             }
@@ -405,15 +405,15 @@ impl Actor {
     }
 
     /// Counts votes, each with the member that sent it; gives the entries that have new ones.
-    pub(super) fn count(&mut self, received: Vec<(u16, Received)>) -> Result<BTreeSet<u64>, Error> {
+    pub(super) fn count(&mut self, received: Vec<(u16, ReceivedVote)>) -> Result<BTreeSet<u64>, Error> {
         let mut touched = BTreeSet::new();
         for (from, vote) in received {
             let sequence = vote.vote.payload().sequence;
             // One at a time: who asks the engine meanwhile waits for one signature, and not for all.
             match self.shared.engine(|engine| engine.count(from, vote))? {
-                Added::New => drop(touched.insert(sequence)),
-                Added::Forged => self.received.hold(from),
-                Added::Nothing => {}
+                AddVoteResult::New => drop(touched.insert(sequence)),
+                AddVoteResult::Forged => self.received.hold(from),
+                AddVoteResult::Nothing => {}
             }
         }
         Ok(touched)
@@ -443,8 +443,8 @@ impl Actor {
     }
 
     /// Answers one who asks for a statement. Only a disk that can't be written is an error here.
-    async fn answer(&self, ask: Ask) -> Result<(), Error> {
-        let Ask { exchange, round, answer } = ask;
+    async fn answer(&self, ask: StatementRequest) -> Result<(), Error> {
+        let StatementRequest { exchange, round, answer } = ask;
         self.sync().await?;
         let decided = self.shared.engine(|engine| engine.state_round(&exchange, round));
         self.sync().await?;
@@ -454,7 +454,7 @@ impl Actor {
         });
         if let Err(Error::Refused(refusal)) = &stated {
             debug!(%exchange, %round, %refusal, "refusing to give a statement for a new voting round");
-            self.shared.refusals.add(Asked::Statement, &exchange, round, refusal, (self.shared.clock)());
+            self.shared.refusals.add(SignatureKind::Statement, &exchange, round, refusal, (self.shared.clock)());
         }
         // Whoever asked may have given up.
         let _ = answer.send(stated);
@@ -462,7 +462,7 @@ impl Actor {
     }
 
     /// Has what was handed over on disk, with one sync, and says so to those who wait.
-    async fn keep(&self, waiting: Vec<Keep>) -> Result<(), Error> {
+    async fn keep(&self, waiting: Vec<StoreBundleRequest>) -> Result<(), Error> {
         let (handed, kept): (Vec<CertificateBundle>, Vec<oneshot::Sender<()>>) = waiting.into_iter().unzip();
         self.shared.store().take_over(&handed).await?;
         for kept in kept {
@@ -473,7 +473,7 @@ impl Actor {
     }
 
     /// Asks all others what they hold of this member, each until it answers: also those that are not waited for may know better.
-    fn inquire(&self) -> FuturesUnordered<BoxFuture<'static, Told>> {
+    fn inquire(&self) -> FuturesUnordered<BoxFuture<'static, RollbackReply>> {
         let answers = FuturesUnordered::new();
         if !self.shared.engine(|engine| engine.is_waiting()) {
             return answers;
@@ -491,7 +491,7 @@ impl Actor {
                     pause = (pause * 2).min(LONGEST);
                 }
             };
-            answers.push(Box::pin(asking) as BoxFuture<'static, Told>);
+            answers.push(Box::pin(asking) as BoxFuture<'static, RollbackReply>);
         }
         answers
     }

@@ -6,9 +6,9 @@
 //! ([`fairpost_proto::misconduct`]), which convinces everybody. A share or a signature that does not hold is kept as it
 //! came; that it came from the member is known to this node alone, by the connection that the member's key opened. Nobody
 //! is blamed for what another says of it. An opening that does not hold is kept with the signed head of its entry
-//! (`openings`): that names the leader, whoever sent it.
+//! (`round_validation`): that names the leader, whoever sent it.
 //!
-//! Whoever is blamed for anything is asked last for shares ([`super::collect`]), until an operator clears it; and whoever is convicted
+//! Whoever is blamed for anything is asked last for shares ([`super::collect_shares`]), until an operator clears it; and whoever is convicted
 //! is not followed as leader either, nor believed when it suspects one ([`Handle::watch_convicted`]). Nothing else
 //! changes: what it signs goes on counting wherever the rules count it, because honest nodes learn of a misdeed at different
 //! times, or never, and must agree all the same.
@@ -47,13 +47,13 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-pub use record::{Cleared, Kind, Record};
+pub use record::{ClearedBlame, Kind, Record};
 
 use super::metrics;
 use super::store::blamed::Change;
 use super::store::{self, Store};
-use crate::host::beat;
-use crate::host::halt::halted;
+use crate::host::ticker;
+use crate::host::shutdown::halted;
 use crate::host::log_throttle::{LogThrottle, throttled};
 
 /// How many contradictions are remembered, so that none counts twice.
@@ -79,7 +79,7 @@ pub struct Options {
 #[derive(Default)]
 struct State {
     records: BTreeMap<(KeyId, Kind), Record>,
-    cleared: BTreeMap<KeyId, Cleared>,
+    cleared: BTreeMap<KeyId, ClearedBlame>,
     places: Places,
     changed: BTreeSet<(KeyId, Kind)>,
     newly_cleared: BTreeSet<KeyId>,
@@ -152,7 +152,7 @@ impl Service {
             let last = tokio::select! {
                 () = halted(&mut stop) => true,
                 () = self.0.urgent.notified() => false,
-                () = sleep_until(beat::next(EVERY)) => false,
+                () = sleep_until(ticker::next(EVERY)) => false,
             };
             match self.write().await {
                 Ok(()) if !last => {}
@@ -178,7 +178,7 @@ impl Service {
                 }
             }
             let newly = std::mem::take(&mut state.newly_cleared);
-            let cleared: Vec<(KeyId, Cleared)> =
+            let cleared: Vec<(KeyId, ClearedBlame)> =
                 newly.iter().filter_map(|member| Some((*member, *state.cleared.get(member)?))).collect();
             (records, gone, cleared, std::mem::take(&mut state.waiting))
         };
@@ -211,7 +211,7 @@ impl Handle {
     }
 
     /// Who was cleared, the last time of each.
-    pub fn cleared(&self) -> Vec<(KeyId, Cleared)> {
+    pub fn cleared(&self) -> Vec<(KeyId, ClearedBlame)> {
         self.0.state.lock().cleared.iter().map(|(member, cleared)| (*member, *cleared)).collect()
     }
 
@@ -248,7 +248,7 @@ impl Handle {
             let records = keys.len() as u64;
             if records > 0 {
                 state.changed.extend(keys);
-                state.cleared.insert(member, Cleared { time: (self.0.options.clock)(), by, records });
+                state.cleared.insert(member, ClearedBlame { time: (self.0.options.clock)(), by, records });
                 state.newly_cleared.insert(member);
             }
             records

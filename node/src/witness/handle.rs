@@ -18,22 +18,22 @@ use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::actor::{Ask, Shared};
+use super::actor::{StatementRequest, Shared};
 use super::blame;
 use super::bundle::{CertificateBundle, OWN};
-use super::disk::Error;
-use super::engine::{Facts as _, Member, Ordered};
-use super::records::{Receipt, SigningState, Undecided};
-use super::refusals::Refused;
+use super::disk_inputs::Error;
+use super::engine::{EngineInputs as _, Member, ContestedPosition};
+use super::records::{Receipt, SigningState, UndecidedState};
+use super::refusals::RefusalRecord;
 use super::rules::{self, Log};
 use super::store::Index;
-use super::tally::{Received, Tally};
+use super::tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
-use crate::ledger::{Block, Exchange, Exchanges as _, Standing};
+use crate::ledger::{Block, Exchange, Exchanges as _, ExchangeStatus};
 use crate::store::{IdPage, Ledger, VerifiedToken};
 
 #[derive(Debug, thiserror::Error)]
-pub enum NotOpened {
+pub enum UnlockError {
     #[error(transparent)]
     Share(#[from] keys::Error),
     #[error("this server cannot sign for another reason: {0}")]
@@ -42,7 +42,7 @@ pub enum NotOpened {
 
 /// What this server has of an exchange apart from the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Inspected {
+pub struct ExchangeDetails {
     /// When it first saw a receipt, if it keeps that.
     pub receipt: Option<Timestamp>,
     /// The highest round for which it has made a statement.
@@ -62,12 +62,12 @@ impl Handle {
     }
 
     /// Opens the share, with its passphrase if it is encrypted. It takes about a second.
-    pub fn open_share(&self, passphrase: Option<&Passphrase>) -> Result<(), NotOpened> {
+    pub fn open_share(&self, passphrase: Option<&Passphrase>) -> Result<(), UnlockError> {
         match self.signing_state() {
             SigningState::Locked => {}
             SigningState::Open | SigningState::Waits { .. } => return Ok(()),
             // What it is closed for otherwise, no passphrase opens.
-            closed => return Err(NotOpened::Closed(closed.problem().unwrap_or_default())),
+            closed => return Err(UnlockError::Closed(closed.problem().unwrap_or_default())),
         }
         self.0.share.unlock(passphrase)?;
         self.0.engine(|engine| engine.unlocked());
@@ -76,8 +76,8 @@ impl Handle {
     }
 
     /// Forgets the share until it is opened again.
-    pub fn close_share(&self) -> Result<(), NotOpened> {
-        self.0.engine(|engine| engine.lock()).map_err(|closed| NotOpened::Closed(closed.0))?;
+    pub fn close_share(&self) -> Result<(), UnlockError> {
+        self.0.engine(|engine| engine.lock()).map_err(|closed| UnlockError::Closed(closed.0))?;
         self.0.share.lock();
         Ok(())
     }
@@ -100,7 +100,7 @@ impl Handle {
     }
 
     /// Whether this server is known to have forgotten what it signed.
-    pub fn is_set_back(&self) -> bool {
+    pub fn is_rolled_back(&self) -> bool {
         matches!(self.signing_state(), SigningState::RolledBack { .. })
     }
 
@@ -129,7 +129,7 @@ impl Handle {
 /// Shares and statements.
 impl Handle {
     /// This server's share of the token for a decided exchange, by the rules.
-    pub fn share(&self, last: &Standing) -> Result<(Verdict, Share), Error> {
+    pub fn share(&self, last: &ExchangeStatus) -> Result<(Verdict, Share), Error> {
         let verdict = self.0.engine(|engine| engine.release(last))?;
         self.sign(last.exchange, verdict)
     }
@@ -183,7 +183,7 @@ impl Handle {
         Ok(self.0.store().voted_round(exchange)?)
     }
 
-    pub fn undecided(&self, exchange: &ExchangeId) -> Result<Undecided, Error> {
+    pub fn undecided(&self, exchange: &ExchangeId) -> Result<UndecidedState, Error> {
         let rounds = self.0.past.facts.rounds(exchange)?;
         self.0.engine(|engine| engine.undecided(exchange, &rounds))
     }
@@ -197,14 +197,14 @@ impl Handle {
     pub async fn statement(&self, exchange: &ExchangeId, round: Round) -> Result<Cose<Statement>, Error> {
         self.0.past.facts.consult(exchange).await;
         let (answer, stated) = oneshot::channel();
-        let ask = Ask { exchange: *exchange, round, answer };
+        let ask = StatementRequest { exchange: *exchange, round, answer };
         let busy = || Error::Closed("too many requests for statements, or the server is shutting down".into());
         self.0.asked.try_send(ask).map_err(|_| busy())?;
         stated.await.unwrap_or_else(|_| Err(busy()))
     }
 
     /// Why this server did not sign, the newest refusals first.
-    pub fn refusals(&self) -> Vec<Refused> {
+    pub fn refusals(&self) -> Vec<RefusalRecord> {
         self.0.refusals.newest()
     }
 }
@@ -212,10 +212,10 @@ impl Handle {
 /// What members send.
 impl Handle {
     /// Hands in what a member sends of itself: it waits until there is room.
-    pub async fn take_in(
+    pub async fn ingest(
         &self,
         from: u16,
-        votes: Vec<Received>,
+        votes: Vec<ReceivedVote>,
         acknowledgements: Vec<Cose<Acknowledgement>>,
     ) {
         for vote in votes {
@@ -227,9 +227,9 @@ impl Handle {
     }
 
     /// Hands in votes, which this member sent. They are checked before they count; when too many wait, they are dropped.
-    pub fn receive(&self, from: u16, votes: Vec<Received>) {
+    pub fn receive(&self, from: u16, votes: Vec<ReceivedVote>) {
         for vote in votes {
-            if !self.0.received.hand_in(from, vote) {
+            if !self.0.received.push(from, vote) {
                 debug!(
                     from,
                     "too many votes from this member are queued: dropping one, to be fetched later"
@@ -241,7 +241,7 @@ impl Handle {
     /// Hands in acknowledgements, which this member sent. They are checked before they count; when too many wait, they are dropped.
     pub fn receive_acknowledgements(&self, from: u16, acknowledgements: Vec<Cose<Acknowledgement>>) {
         for acknowledgement in acknowledgements {
-            if !self.0.acknowledged.hand_in(from, acknowledgement) {
+            if !self.0.acknowledged.push(from, acknowledgement) {
                 debug!(
                     from,
                     "too many acknowledgements from this member are queued: dropping one, to be fetched later"
@@ -253,7 +253,7 @@ impl Handle {
     /// Keeps, synced, what a member hands over, unless it is here already or comes in time.
     pub async fn take_over(&self, bundle: CertificateBundle) -> Result<(), Error> {
         let (exchange, round) = (bundle.leaf().exchange, bundle.leaf().round);
-        if self.0.store().handed(&exchange)?.is_some_and(|held| held.leaf().round >= round) {
+        if self.0.store().received_bundle(&exchange)?.is_some_and(|held| held.leaf().round >= round) {
             return Ok(());
         }
         if let Ok(Ok(own)) = timeout(OWN, self.certified(&exchange)).await
@@ -311,7 +311,7 @@ impl Handle {
 impl Handle {
     /// Waits until the certificate of an exchange is stored here, and in a later round the acknowledgements of a quorum;
     /// gives how the exchange stands. Takes as long as it takes: the caller sets the deadline.
-    pub async fn certified(&self, id: &ExchangeId) -> Result<Standing, Error> {
+    pub async fn certified(&self, id: &ExchangeId) -> Result<ExchangeStatus, Error> {
         let waiter = self.0.past.facts.waiting.join(*id);
         loop {
             let mut woken = std::pin::pin!(waiter.woken());
@@ -351,15 +351,15 @@ impl Handle {
         &self,
         waited: Duration,
         time: impl Fn(Round) -> Duration,
-        before: Option<Ordered>,
+        before: Option<ContestedPosition>,
         most: usize,
         is_due: impl Fn(&ExchangeId) -> bool,
-    ) -> Vec<Ordered> {
+    ) -> Vec<ContestedPosition> {
         self.0.engine(|engine| engine.contested(waited, time, before, most, is_due))
     }
 
-    pub fn has_had_its_time(&self, exchange: &ExchangeId, time: impl Fn(Round) -> Duration) -> bool {
-        self.0.engine(|engine| engine.has_had_its_time(exchange, time))
+    pub fn round_timed_out(&self, exchange: &ExchangeId, time: impl Fn(Round) -> Duration) -> bool {
+        self.0.engine(|engine| engine.round_timed_out(exchange, time))
     }
 
     /// How many exchanges' certificates somebody waits for.
@@ -389,7 +389,7 @@ impl Handle {
     /// Whether the log has grown since a quorum has signed it last, and this server may sign it as it is.
     pub(crate) fn lacks_votes(&self) -> Result<bool, Error> {
         let (facts, ledger) = (&self.0.past.facts, &self.0.past.facts.ledger);
-        let (log, vouched) = (ledger.state().log, ledger.block(self.vouched())?);
+        let (log, vouched) = (ledger.state().log, ledger.block(self.checkpoint())?);
         let grown = log.size() > vouched.map_or(0, |block| block.log_size);
         let last = Log { size: log.size(), root: log.root() };
         Ok(grown && rules::may_sign_log(facts.log()?, last).is_ok())
@@ -400,14 +400,14 @@ impl Handle {
         self.0.engine(|engine| engine.has_sign_of_fork())
     }
 
-    pub(crate) fn vouched(&self) -> u64 {
-        self.0.engine(|engine| engine.vouched())
+    pub(crate) fn checkpoint(&self) -> u64 {
+        self.0.engine(|engine| engine.checkpoint())
     }
 
     /// The last entry that this server needs nothing of the log for any more: it has voted on it, if it signs at all, and will not go
     /// back behind it.
     pub fn done_with(&self) -> Result<u64, Error> {
-        let vouched = self.vouched();
+        let vouched = self.checkpoint();
         Ok(if self.is_closed() { vouched } else { self.voted()?.min(vouched) })
     }
 
@@ -441,19 +441,19 @@ impl Handle {
         Ok(tally.all_acknowledgements().cloned().collect())
     }
 
-    pub fn votes(&self, sequence: u64) -> Result<Vec<Received>, Error> {
+    pub fn votes(&self, sequence: u64) -> Result<Vec<ReceivedVote>, Error> {
         if let Some(held) = self.0.engine(|engine| engine.held_votes(sequence)) {
             return Ok(held);
         }
         let past = &self.0.past;
         let Some(block) = past.facts.block(sequence)? else { return Ok(Vec::new()) };
-        let stored = [past.facts.votes(&block)?, past.facts.vouchers(&block)?];
-        let mut votes: Vec<Received> = stored.iter().flatten().map(Received::from).collect();
+        let stored = [past.facts.votes(&block)?, past.facts.checkpoint_votes(&block)?];
+        let mut votes: Vec<ReceivedVote> = stored.iter().flatten().map(ReceivedVote::from).collect();
         if self.may_sign()
             && let Some(own) = past.own_vote(&block)?
             && !votes.iter().any(|vote| vote.vote.bytes() == own.vote.bytes())
         {
-            votes.push(Received::from(&own));
+            votes.push(ReceivedVote::from(&own));
         }
         Ok(votes)
     }
@@ -483,7 +483,7 @@ impl Handle {
     }
 
     fn certificate_of(&self, exchange: &Exchange) -> Result<Option<Certificate>, Error> {
-        let stood = Standing::from(exchange);
+        let stood = ExchangeStatus::from(exchange);
         match self.0.engine(|engine| engine.held_certificate(&stood)) {
             Some(certificate) => Ok(certificate),
             None => self.0.past.certificate(&stood),
@@ -492,7 +492,7 @@ impl Handle {
 
     /// What to hand to a member that has no certificate for an exchange, which is certified here as it stands; nothing if the evidence was
     /// dropped.
-    pub fn to_hand_over(&self, certified: &Standing) -> Result<Option<CertificateBundle>, Error> {
+    pub fn to_hand_over(&self, certified: &ExchangeStatus) -> Result<Option<CertificateBundle>, Error> {
         let exchange = self.0.past.facts.ledger.with_evidence(certified)?;
         if exchange.dropped.is_some() {
             return Ok(None);
@@ -506,9 +506,9 @@ impl Handle {
 
     /// The exchange as the last certificate that was handed over shows it, with that certificate, if its evidence is here still.
     pub fn handed_over(&self, exchange: &ExchangeId) -> Result<Option<(Exchange, Certificate)>, Error> {
-        let Some(certificate) = self.0.store().handed(exchange)? else { return Ok(None) };
+        let Some(certificate) = self.0.store().received_bundle(exchange)? else { return Ok(None) };
         let leaf = *certificate.leaf();
-        let mut evidence = self.0.store().handed_evidence(exchange)?.into_iter();
+        let mut evidence = self.0.store().bundle_evidence(exchange)?.into_iter();
         let named = evidence.find(|demand| {
             (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of)) == (leaf.nro, leaf.evidence)
         });
@@ -542,19 +542,19 @@ impl Handle {
         Ok(None)
     }
 
-    pub fn all_handed(&self) -> Result<Vec<ExchangeId>, Error> {
-        Ok(self.0.store().all_handed()?)
+    pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.0.store().bundled_exchanges()?)
     }
 
-    pub fn was_handed(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(self.0.store().handed(exchange)?.is_some())
+    pub fn has_bundle(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.0.store().received_bundle(exchange)?.is_some())
     }
 
     /// What this server has of an exchange apart from the ledger.
-    pub fn inspect(&self, exchange: &ExchangeId) -> Result<Inspected, Error> {
+    pub fn inspect(&self, exchange: &ExchangeId) -> Result<ExchangeDetails, Error> {
         let receipt = self.0.store().receipt(exchange)?.map(|receipt| receipt.seen);
         let promised = self.0.store().signed(exchange, Round::FIRST)?.promised;
-        Ok(Inspected { receipt, promised })
+        Ok(ExchangeDetails { receipt, promised })
     }
 
     /// The places of the leaves of `block` of which no certificate is stored here.
@@ -564,7 +564,7 @@ impl Handle {
     }
 
     /// Whether this server can show what the verdict on an exchange rests on: it has a certificate, or has dropped the evidence, so that it needs none.
-    pub fn can_show(&self, last: &Standing) -> Result<bool, Error> {
+    pub fn can_show(&self, last: &ExchangeStatus) -> Result<bool, Error> {
         let exchange = self.0.past.facts.ledger.with_evidence(last)?;
         Ok(exchange.dropped.is_some() || self.certificate(&exchange)?.is_some())
     }

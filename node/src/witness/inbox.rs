@@ -36,7 +36,7 @@ pub(super) fn inbox<T>(members: usize, most: usize) -> (Senders<T>, Inbox<T>) {
 
 impl<T> Senders<T> {
     /// Hands something in; `false` if too much of this member waits, or it is none: then it is dropped.
-    pub(super) fn hand_in(&self, member: u16, item: T) -> bool {
+    pub(super) fn push(&self, member: u16, item: T) -> bool {
         self.0.get(usize::from(member)).is_some_and(|queue| queue.try_send(item).is_ok())
     }
 
@@ -105,12 +105,12 @@ mod tests {
     async fn whoever_fills_its_queue_takes_no_place_and_no_turn_of_others() {
         let (senders, mut inbox) = inbox(5, 200);
         for flooder in [0, 1, 2] {
-            let taken = (0..1000).filter(|number| senders.hand_in(flooder, *number)).count();
+            let taken = (0..1000).filter(|number| senders.push(flooder, *number)).count();
             assert_eq!(taken, 200, "what does not fit is dropped");
         }
         assert!(senders.send(0, 0).now_or_never().is_none(), "or waits for room");
-        assert!(senders.hand_in(3, 7) && senders.hand_in(4, 8), "others have their places");
-        assert!(!senders.hand_in(5, 9), "there is no such member");
+        assert!(senders.push(3, 7) && senders.hand_in(4, 8), "others have their places");
+        assert!(!senders.push(5, 9), "there is no such member");
 
         let turn = inbox.turn().await;
         assert_eq!(turn.len(), 3 * TURN + 2);
@@ -122,21 +122,21 @@ mod tests {
         assert_eq!(inbox.turn().await.len() + inbox.turn().await.len(), 3 * (200 - 2 * TURN));
 
         assert!(inbox.turn().now_or_never().is_none(), "nothing waits");
-        assert!(senders.hand_in(2, 10));
+        assert!(senders.push(2, 10));
         assert_eq!(inbox.turn().await, [(2, 10)]);
     }
 
     #[tokio::test]
     async fn whoever_sends_what_does_not_hold_is_looked_at_seldom() {
         let (senders, mut inbox) = inbox(2, 4 * TURN);
-        (0..4 * TURN).for_each(|number| assert!(senders.hand_in(0, number)));
+        (0..4 * TURN).for_each(|number| assert!(senders.push(0, number)));
         assert_eq!(inbox.turn().await.len(), TURN);
         let held = Instant::now();
         inbox.hold(0);
         // On a slow machine the time may be over before it is looked.
         let nothing = inbox.turn().now_or_never().is_none();
         assert!(nothing || held.elapsed() >= HOLD);
-        assert!(senders.hand_in(1, 7));
+        assert!(senders.push(1, 7));
         let turn = inbox.turn().await;
         assert!(turn == [(1, 7)] || held.elapsed() >= HOLD, "others go on: {turn:?}");
         assert_eq!(inbox.turn().await.len(), TURN, "what holds is counted in the end");

@@ -42,33 +42,33 @@
 
 pub mod actor;
 pub mod blame;
-pub mod collect;
-pub mod combine;
-pub mod copies;
-mod disk;
+pub mod collect_shares;
+pub mod combine_shares;
+pub mod token_replication;
+mod disk_inputs;
 mod engine;
 pub mod handle;
 mod inbox;
 pub mod metrics;
-pub mod newest;
-mod openings;
+pub mod latest_signatures;
+mod round_validation;
 pub mod records;
 pub mod refusals;
 pub mod rounds;
 pub mod rules;
-mod signs;
+mod fork_signals;
 #[cfg(test)]
 mod simulation;
 pub mod store;
 pub mod tally;
 #[cfg(test)]
 pub(crate) mod tests;
-pub mod vouch;
-mod waiting;
+pub mod checkpoint;
+mod waiters;
 
-pub use disk::{Error, FirstSeen};
-pub use engine::Ordered;
+pub use disk_inputs::{Error, RaftLogAccess};
+pub use engine::ContestedPosition;
 pub use handle::Handle;
-pub use signs::Signs;
+pub use fork_signals::ForkSignals;
 
-pub use crate::messages::{Received, bundle};
+pub use crate::messages::{ReceivedVote, bundle};

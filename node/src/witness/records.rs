@@ -5,7 +5,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::vote::Certificate;
 
-use super::tally::{self, Leaves};
+use super::tally::{self, LeafSet};
 use crate::ledger::Block;
 
 /// Whether this server may sign at all.
@@ -65,19 +65,19 @@ impl SigningState {
 
 /// A ballot that this server chose, stored before it was signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chosen {
+pub struct ChosenBallot {
     pub number: u64,
-    pub leaves: Leaves,
+    pub leaves: LeafSet,
 }
 
-impl Chosen {
+impl ChosenBallot {
     /// The choice, if it was made for just this block: if it ends in the same log, and its leaves still make the ballot that
     /// was chosen. A ledger that was lost and rebuilt may have other leaves under the same sequence, or other leaves before
     /// them, and those were never chosen. Choices of before do not name the log.
     pub(super) fn of(
         block: &Block,
         number: u64,
-        leaves: Leaves,
+        leaves: LeafSet,
         ballot: Digest,
         log: Option<Digest>,
     ) -> Option<Self> {
@@ -88,7 +88,7 @@ impl Chosen {
 
 /// Where the certificate of a leaf lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct CertificateLocation {
     pub round: Round,
     pub sequence: u64,
     /// Which entry it is ([`name`]).
@@ -98,7 +98,7 @@ pub struct Held {
 
 /// What a statement says beside where it belongs: stored before it was signed.
 #[derive(Clone, Debug)]
-pub struct Stated {
+pub struct StoredStatement {
     pub number: u64,
     /// The certificate of the highest round.
     pub certificate: Option<Certificate>,
@@ -123,7 +123,7 @@ pub fn name(block: &Block) -> Digest {
 
 /// What an exchange without a token brings from earlier epochs.
 #[derive(Clone, Debug)]
-pub struct Inherited {
+pub struct InheritedState {
     /// It can't be decided if it was created until this time.
     pub since: Timestamp,
     /// Whether an epoch has kept it by claims.
@@ -134,14 +134,14 @@ pub struct Inherited {
     pub certificate: Option<Certificate>,
 }
 
-impl Inherited {
+impl InheritedState {
     pub const fn nothing(since: Timestamp) -> Self {
         Self { since, is_blocked: false, voted: None, certificate: None }
     }
 }
 
 /// What a member knows of an exchange that has no token there.
-pub struct Undecided {
+pub struct UndecidedState {
     pub certificate: Option<Certificate>,
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,

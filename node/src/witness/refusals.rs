@@ -19,14 +19,14 @@ pub const KEPT: usize = 256;
 
 /// What this server was asked to sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum SignatureKind {
     Vote,
     Statement,
     Acknowledgement,
     Share,
 }
 
-impl Asked {
+impl SignatureKind {
     pub const fn word(self) -> &'static str {
         match self {
             Self::Vote => "vote",
@@ -39,8 +39,8 @@ impl Asked {
 
 /// What was refused, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
-    pub asked: Asked,
+pub struct RefusalRecord {
+    pub asked: SignatureKind,
     pub exchange: ExchangeId,
     pub round: Round,
     pub refusal: Refusal,
@@ -51,12 +51,12 @@ pub struct Refused {
 }
 
 #[derive(Debug, Default)]
-pub struct Refusals(Mutex<VecDeque<Refused>>);
+pub struct Refusals(Mutex<VecDeque<RefusalRecord>>);
 
 impl Refusals {
     pub(super) fn add(
         &self,
-        asked: Asked,
+        asked: SignatureKind,
         exchange: &ExchangeId,
         round: Round,
         refusal: &Refusal,
@@ -73,7 +73,7 @@ impl Refusals {
         if kept.len() >= KEPT {
             kept.pop_front();
         }
-        kept.push_back(Refused {
+        kept.push_back(RefusalRecord {
             asked,
             exchange: *exchange,
             round,
@@ -85,7 +85,7 @@ impl Refusals {
     }
 
     /// All that are kept, the newest first.
-    pub fn newest(&self) -> Vec<Refused> {
+    pub fn newest(&self) -> Vec<RefusalRecord> {
         self.0.lock().iter().rev().cloned().collect()
     }
 }
@@ -102,7 +102,7 @@ mod tests {
             ExchangeId::new([number as u8, (number >> 8) as u8].repeat(16).try_into().unwrap())
         };
         let add = |number, refusal: &Refusal, time| {
-            refusals.add(Asked::Share, &id(number), Round::FIRST, refusal, after(time));
+            refusals.add(SignatureKind::Share, &id(number), Round::FIRST, refusal, after(time));
         };
         for number in 0..KEPT {
             add(number, &Refusal::NotCertified, 1);

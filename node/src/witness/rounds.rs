@@ -21,9 +21,9 @@
 //! - From the third on each round gets more time than the one before, up to half a minute, whichever honest member opens the next
 //!   (`each_round_gets_more_time_than_the_one_before`): all go by its number, and by when they came to know it
 //!   (`a_later_round_has_its_time_from_when_the_witness_has_come_to_it`).
-//! - A few exchanges are seen to at a time, however many are contested, and none keeps another from its turn (`turns`).
+//! - A few exchanges are seen to at a time, however many are contested, and none keeps another from its turn (`scheduler`).
 
-mod turns;
+mod scheduler;
 
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
@@ -45,16 +45,16 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, info};
 
-use super::collect::Collector;
-use super::{metrics, openings};
-use crate::host::beat;
-use crate::host::halt::halted;
+use super::collect_shares::Collector;
+use super::{metrics, round_validation};
+use crate::host::ticker;
+use crate::host::shutdown::halted;
 use crate::ledger::Exchanges as _;
-use crate::ledger::round::{self, Choice, Known};
+use crate::ledger::round::{self, RoundDecision, StatementContent};
 use crate::members::Members;
-use crate::messages::{Answer, EVIDENCE};
+use crate::messages::{StatementReply, EVIDENCE};
 use crate::witness;
-use turns::Turns;
+use scheduler::RoundScheduler;
 
 /// How often it is looked whether an exchange is contested, while one lacks something.
 const EVERY: Duration = Duration::from_millis(250);
@@ -73,7 +73,7 @@ pub(super) const LIMIT: Duration = Duration::from_secs(8);
 const QUEUE: usize = 1024;
 
 /// Who leads, and what is ordered.
-pub trait Lead: Send + Sync + 'static {
+pub trait LeaderAccess: Send + Sync + 'static {
     /// The entries of leaders, as they come; none if there are none to come.
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         None
@@ -89,7 +89,7 @@ pub struct Options {
     /// Makes the token where that is possible after all.
     pub collector: Collector,
     pub members: Arc<dyn Members>,
-    pub lead: Arc<dyn Lead>,
+    pub lead: Arc<dyn LeaderAccess>,
 }
 
 /// Tells of exchanges whose shares are refused.
@@ -109,7 +109,7 @@ pub struct Service {
     stuck: mpsc::Receiver<ExchangeId>,
     /// Since when shares are refused, and when that was last told.
     told: HashMap<ExchangeId, (Instant, Instant)>,
-    turns: Turns,
+    turns: RoundScheduler,
 }
 
 pub struct Reports(mpsc::Receiver<ExchangeId>);
@@ -122,15 +122,15 @@ pub fn reports() -> (Handle, Reports) {
 
 impl Service {
     pub fn new(options: Options, reports: Reports) -> Self {
-        Self { options, stuck: reports.0, told: HashMap::new(), turns: Turns::default() }
+        Self { options, stuck: reports.0, told: HashMap::new(), turns: RoundScheduler::default() }
     }
 
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
-        let mut next = beat::next(EVERY);
+        let mut next = ticker::next(EVERY);
         let mut under_way = FuturesUnordered::new();
         let Options { witness, lead, .. } = &self.options;
         let view = Arc::clone(&witness.member().view);
-        let mut looking = pin!(openings::watch(view, witness.blame().clone(), lead.entries()));
+        let mut looking = pin!(round_validation::watch(view, witness.blame().clone(), lead.entries()));
         loop {
             tokio::select! {
                 () = &mut looking => {}
@@ -154,7 +154,7 @@ impl Service {
                         });
                     }
                     let is_any = !self.told.is_empty() || self.options.witness.is_any_contested();
-                    next = beat::next(if is_any { EVERY } else { REST });
+                    next = ticker::next(if is_any { EVERY } else { REST });
                 }
             }
         }
@@ -174,7 +174,7 @@ impl Service {
         let refused = self.told.iter().filter(|(_, (since, _))| now.duration_since(*since) >= wait);
         let refused = refused.map(|(exchange, _)| *exchange).collect();
         let witness = &self.options.witness;
-        let is_over = |exchange: &ExchangeId| witness.has_had_its_time(exchange, |round| time(wait, round));
+        let is_over = |exchange: &ExchangeId| witness.round_timed_out(exchange, |round| time(wait, round));
         self.turns.take(
             now,
             is_over,
@@ -202,9 +202,9 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     let own = async {
         let statement = options.collector.statement(&exchange, next).await.map_err(|error| fail(&error))?;
         let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-        Ok(Answer { statement, evidence })
+        Ok(StatementReply { statement, evidence })
     };
-    type Answered = (u16, Result<Answer, String>);
+    type Answered = (u16, Result<StatementReply, String>);
     let mut answers: FuturesUnordered<BoxFuture<'_, Answered>> = FuturesUnordered::new();
     answers.push(Box::pin(async { (own_index, own.await) }));
     for member in (0..view.quorum().n() as u16).filter(|member| *member != own_index) {
@@ -213,7 +213,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     }
     // What is here is evidence even where the own statement is refused.
     let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-    let mut collected = Collected { evidence, ..Collected::default() };
+    let mut collected = CollectedStatements { evidence, ..CollectedStatements::default() };
     let q = view.quorum().q();
     // Those who don't answer are not waited for where they would be too few; but this node itself is: it tries to get the token first.
     let mut is_own_due = true;
@@ -263,20 +263,20 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
 
 /// What came for one round.
 #[derive(Clone, Debug, Default)]
-pub struct Collected {
+pub struct CollectedStatements {
     /// Statements that hold, by their authors' indices.
     statements: BTreeMap<u16, Signed<Statement>>,
     evidence: Vec<Demand>,
 }
 
-impl Collected {
+impl CollectedStatements {
     /// Adds an answer, if its statement holds for this exchange and round, with the first [`EVIDENCE`] of its evidence.
     pub fn add(
         &mut self,
         view: &View,
         exchange: ExchangeId,
         round: Round,
-        answer: Answer,
+        answer: StatementReply,
     ) -> Result<(), round::Error> {
         round::holds(view, exchange, round, &answer.statement)?;
         if let Some((index, _)) = view.member_by_key(*answer.statement.signer()) {
@@ -303,7 +303,7 @@ pub fn assemble(
     view: &View,
     exchange: ExchangeId,
     last: Round,
-    collected: &Collected,
+    collected: &CollectedStatements,
     now: Timestamp,
 ) -> Option<(Opening, Leaf)> {
     let q = view.quorum().q();
@@ -324,7 +324,7 @@ pub fn assemble(
     let shown: Vec<_> = all.iter().copied().filter(is_shown).collect();
     let all = if shown.len() < q { all } else { shown };
     let certified = |statement: &Signed<Statement>| {
-        let Known { certified, inherited, .. } = Known::of(view, statement.payload());
+        let StatementContent { certified, inherited, .. } = StatementContent::of(view, statement.payload());
         certified.map_or(inherited.is_some().into(), |leaf| leaf.round.get().saturating_add(1))
     };
     let receipt = |statement: &Signed<Statement>| statement.payload().receipt.unwrap_or(Timestamp::MAX);
@@ -383,12 +383,12 @@ fn openings(
             nros.push((demand.nro.as_slice(), terms.expires));
         }
     }
-    let known: Vec<Known> = set.iter().map(|statement| Known::of(view, statement.payload())).collect();
+    let known: Vec<StatementContent> = set.iter().map(|statement| StatementContent::of(view, statement.payload())).collect();
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match round::choose(&known, expires, view.quorum().f()) {
-            Choice::Certified(leaf) => (Some(leaf), leaf.time),
-            Choice::Released(time) | Choice::Unreleased(time) => (None, time),
+            RoundDecision::Certified(leaf) => (Some(leaf), leaf.time),
+            RoundDecision::Released(time) | RoundDecision::Unreleased(time) => (None, time),
         };
         let of = |verdict: Verdict| {
             let mut found = evidence.iter().filter(|demand| demand.nro == nro && demand.verdict == verdict);
@@ -418,27 +418,27 @@ mod tests {
 
     use super::*;
     use crate::testing::{LIFETIME, World, after};
-    use crate::witness::rules::{Contested, Outlook, Signed as HasSigned, may_state};
+    use crate::witness::rules::{ContestedExchange, DecisionGrounds, PriorSignatures as HasSigned, may_state};
 
     const DUE: u64 = LIFETIME + 30;
 
-    fn collected(world: &World, statements: Vec<Signed<Statement>>, verdicts: &[Verdict]) -> Collected {
-        let mut collected = Collected::default();
+    fn collected(world: &World, statements: Vec<Signed<Statement>>, verdicts: &[Verdict]) -> CollectedStatements {
+        let mut collected = CollectedStatements::default();
         let exchange = world.exchange(1);
         let evidence: Vec<Demand> = verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
         for statement in statements {
-            let answer = Answer { statement, evidence: evidence.clone() };
+            let answer = StatementReply { statement, evidence: evidence.clone() };
             collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap();
         }
         collected
     }
 
     /// The leaf that they make when it has long been due.
-    fn assembled(world: &World, collected: &Collected) -> Option<Leaf> {
+    fn assembled(world: &World, collected: &CollectedStatements) -> Option<Leaf> {
         assembled_at(world, collected, 3 * DUE)
     }
 
-    fn assembled_at(world: &World, collected: &Collected, seconds: u64) -> Option<Leaf> {
+    fn assembled_at(world: &World, collected: &CollectedStatements, seconds: u64) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
         let found = assemble(Level::NEWEST, &world.view, exchange, Round::FIRST, collected, now);
         found.map(|(opening, leaf)| {
@@ -452,7 +452,7 @@ mod tests {
     }
 
     /// What comes if members state when they first saw a receipt, and their clocks, and have evidence for this verdict.
-    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> Collected {
+    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedStatements {
         let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
             world.statement(member, (1, 2), after(*clock), |statement| {
                 statement.receipt = receipt.map(after);
@@ -492,12 +492,12 @@ mod tests {
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
             let lie = Demand { evidence: world.command(2, verdict).evidence, ..real.clone() };
-            let mut collected = Collected::default();
+            let mut collected = CollectedStatements::default();
             for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
                 let statement = world.statement(member, (1, 2), after(20), |statement| {
                     statement.receipt = (verdict == Verdict::Released).then(|| after(10));
                 });
-                let answer = Answer { statement, evidence: vec![demand.clone()] };
+                let answer = StatementReply { statement, evidence: vec![demand.clone()] };
                 collected.add(&world.view, exchange, round, answer).unwrap();
             }
             let found = assembled(&world, &collected).expect("a leaf");
@@ -533,9 +533,9 @@ mod tests {
     fn a_statement_that_does_not_hold_is_not_taken() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = Collected::default();
+        let mut collected = CollectedStatements::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
-        let answer = Answer { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
+        let answer = StatementReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
         let refused = collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap_err();
         assert!(matches!(refused, round::Error::Round { .. }), "{refused}");
         assert!(collected.statements.is_empty() && collected.evidence.is_empty());
@@ -545,14 +545,14 @@ mod tests {
     fn no_member_can_send_evidence_without_end() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = Collected::default();
+        let mut collected = CollectedStatements::default();
         for member in 0..2_usize {
             let demand = |number: usize| Demand {
                 verdict: Verdict::Withdrawn,
                 nro: member.to_be_bytes().to_vec(),
                 evidence: Some(number.to_be_bytes().to_vec()),
             };
-            let answer = Answer {
+            let answer = StatementReply {
                 statement: world.statement(member, (1, 2), after(10), |_| {}),
                 evidence: (0..10_000).map(demand).collect(),
             };
@@ -568,7 +568,7 @@ mod tests {
         let refusal = [world.command(1, Verdict::Refused)];
         let outlook = |known: &[Demand], clock| {
             let found = (false, Some(after(12)));
-            Outlook::of(Level::NEWEST, &world.view, after(LIFETIME), known, found, after(clock))
+            DecisionGrounds::of(Level::NEWEST, &world.view, after(LIFETIME), known, found, after(clock))
         };
         assert!(outlook(&refusal, 14).receipt, "while the refusal holds");
         assert!(outlook(&[], 20).receipt, "without a refusal");
@@ -607,10 +607,10 @@ mod tests {
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
                     let outlook =
-                        Outlook::of(Level::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
+                        DecisionGrounds::of(Level::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
                     let second = Span::from_seconds(1);
                     let contested =
-                        Contested { last: Some(Round::FIRST), waited: second, token: false, outlook };
+                        ContestedExchange { last: Some(Round::FIRST), waited: second, token: false, outlook };
                     may_state(&HasSigned::default(), &contested, Round::new(2).unwrap(), second).is_ok()
                 };
                 let clock = if may_state_at(clock) { clock } else { clock.max(DUE) };

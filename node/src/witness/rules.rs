@@ -147,7 +147,7 @@ pub fn may_sign_log(signed: Option<Log>, asked: Log) -> Result<(), Refusal> {
 
 /// What this server has signed about one exchange, as its store has it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Signed {
+pub struct PriorSignatures {
     /// The leaf that it voted for in the round in question, by its hash.
     pub voted: Option<Digest>,
     /// The leaf whose certificate it acknowledged in that round, by its hash.
@@ -156,7 +156,7 @@ pub struct Signed {
     pub promised: Option<Round>,
 }
 
-impl Signed {
+impl PriorSignatures {
     fn not_promised_above(&self, asked: Round) -> Result<(), Refusal> {
         match self.promised.filter(|promised| *promised > asked) {
             Some(promised) => Err(Refusal::Promised { promised, asked }),
@@ -167,7 +167,7 @@ impl Signed {
 
 /// What this server has seen of an exchange and of the entry that decides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct Observations {
     /// When the entry was first in its log, by its own clock.
     pub entry: Option<Timestamp>,
     /// When it first saw a receipt that was in time, by its own clock.
@@ -176,7 +176,7 @@ pub struct Seen {
 
 /// Whether this server may vote for `leaf`, which its own ledger decided. In a later round, what is to be voted for was
 /// computed from statements: whether somebody saw the entry late does not matter there.
-pub fn may_vote(signed: &Signed, seen: &Seen, leaf: &Leaf, skew: Span) -> Result<(), Refusal> {
+pub fn may_vote(signed: &PriorSignatures, seen: &Observations, leaf: &Leaf, skew: Span) -> Result<(), Refusal> {
     let asked = leaf.round;
     signed.not_promised_above(asked)?;
     match signed.voted {
@@ -211,7 +211,7 @@ pub fn may_vote_on_inherited(is_certified: bool, voted: Option<Round>, asked: Ro
 
 /// Whether this server may acknowledge the certificate of `leaf`, which is in its store: in a later round, if it has
 /// promised no higher one.
-pub fn may_acknowledge(signed: &Signed, leaf: &Leaf) -> Result<(), Refusal> {
+pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refusal> {
     let asked = leaf.round;
     if asked == Round::FIRST {
         return Err(Refusal::FirstRound { asked });
@@ -226,7 +226,7 @@ pub fn may_acknowledge(signed: &Signed, leaf: &Leaf) -> Result<(), Refusal> {
 
 /// How many members have acknowledged the certificate of a leaf, as this server's store has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Acknowledged {
+pub struct AcknowledgementCount {
     pub needed: usize,
     /// Distinct members of the view that acknowledged just this leaf, round included.
     pub found: usize,
@@ -238,13 +238,13 @@ pub struct Acknowledged {
 /// In round 1 it must not have promised a higher round. In a later one a quorum must have acknowledged the certificate;
 /// then what it has promised does not matter either.
 pub fn may_share(
-    signed: &Signed,
+    signed: &PriorSignatures,
     asked: (ExchangeId, Round),
     certified: Option<&Leaf>,
-    acknowledged: Acknowledged,
+    acknowledged: AcknowledgementCount,
 ) -> Result<Verdict, Refusal> {
     let leaf = certified.filter(|leaf| (leaf.exchange, leaf.round) == asked).ok_or(Refusal::NotCertified)?;
-    let (round, Acknowledged { needed, found }) = (leaf.round, acknowledged);
+    let (round, AcknowledgementCount { needed, found }) = (leaf.round, acknowledged);
     if round == Round::FIRST {
         signed.not_promised_above(round)?;
     } else if found < needed {
@@ -255,20 +255,20 @@ pub fn may_share(
 
 /// How an exchange stands here when its next round is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Contested {
+pub struct ContestedExchange {
     /// Its last round in the applied log; none if it is not there.
     pub last: Option<Round>,
     /// How long ago that round was applied here.
     pub waited: Span,
     /// Whether its token is here, and that round certified: then others come to that token as well.
     pub token: bool,
-    pub outlook: Outlook,
+    pub outlook: DecisionGrounds,
 }
 
 /// What could decide an exchange in another round. Where there is nothing of it, a statement would only use a round up:
 /// the clock in it stays as it is, however often it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct DecisionGrounds {
     /// A certificate of a quorum is stored here.
     pub certified: bool,
     /// A receipt was seen here in time, and there is no withdrawal or refusal that has ceased to hold.
@@ -279,7 +279,7 @@ pub struct Outlook {
     pub due: bool,
 }
 
-impl Outlook {
+impl DecisionGrounds {
     /// By this evidence, at this time, for an exchange that expires at `expires`; and by whether a certificate is stored, and when a receipt
     /// was first seen.
     pub fn of(
@@ -324,8 +324,8 @@ pub fn receipt_seen(seen: Timestamp, created: Timestamp, skew: Span) -> Timestam
 /// Whether this server may give a statement for the round `asked`, for which it has given none yet. With it, it promises
 /// that round.
 pub fn may_state(
-    signed: &Signed,
-    contested: &Contested,
+    signed: &PriorSignatures,
+    contested: &ContestedExchange,
     asked: Round,
     patience: Span,
 ) -> Result<(), Refusal> {
@@ -357,8 +357,8 @@ mod tests {
     use super::*;
 
     const SKEW: Span = Span::from_seconds(10);
-    const NONE: Acknowledged = Acknowledged { needed: 3, found: 0 };
-    const ALL: Acknowledged = Acknowledged { needed: 3, found: 3 };
+    const NONE: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 0 };
+    const ALL: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 3 };
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp::from_seconds(seconds).unwrap()
@@ -370,8 +370,8 @@ mod tests {
         Leaf { exchange, round: Round::FIRST, verdict, time: at(1000), nro, evidence }
     }
 
-    fn seen(entry: u64) -> Seen {
-        Seen { entry: Some(at(entry)), receipt: None }
+    fn seen(entry: u64) -> Observations {
+        Observations { entry: Some(at(entry)), receipt: None }
     }
 
     #[test]
@@ -412,7 +412,7 @@ mod tests {
     #[test]
     fn nobody_votes_twice() {
         let (released, withdrawn) = (leaf(Verdict::Released), leaf(Verdict::Withdrawn));
-        let signed = Signed { voted: Some(released.hash()), ..Signed::default() };
+        let signed = PriorSignatures { voted: Some(released.hash()), ..PriorSignatures::default() };
         assert_eq!(may_vote(&signed, &seen(1000), &released, SKEW), Ok(()), "the same vote again");
         assert_eq!(
             may_vote(&signed, &seen(1000), &withdrawn, SKEW),
@@ -435,20 +435,20 @@ mod tests {
     #[test]
     fn a_share_takes_a_certificate_and_nothing_of_the_own_vote() {
         let (released, withdrawn) = (leaf(Verdict::Released), leaf(Verdict::Withdrawn));
-        let signed = Signed { voted: Some(withdrawn.hash()), ..Signed::default() };
+        let signed = PriorSignatures { voted: Some(withdrawn.hash()), ..PriorSignatures::default() };
         let asked = (released.exchange, released.round);
         assert_eq!(may_share(&signed, asked, None, ALL), Err(Refusal::NotCertified));
         assert_eq!(share(&signed, &released, NONE), Ok(Verdict::Released));
     }
 
     /// Whether a share may be given when it is asked about the very leaf whose certificate is there.
-    fn share(signed: &Signed, leaf: &Leaf, acknowledged: Acknowledged) -> Result<Verdict, Refusal> {
+    fn share(signed: &PriorSignatures, leaf: &Leaf, acknowledged: AcknowledgementCount) -> Result<Verdict, Refusal> {
         may_share(signed, (leaf.exchange, leaf.round), Some(leaf), acknowledged)
     }
 
     #[test]
     fn a_certificate_is_good_for_no_share_of_another_exchange_or_round() {
-        let (signed, other) = (Signed::default(), ExchangeId::new([2; 32]));
+        let (signed, other) = (PriorSignatures::default(), ExchangeId::new([2; 32]));
         for leaf in [leaf(Verdict::Released), later(2)] {
             assert_eq!(share(&signed, &leaf, ALL), Ok(Verdict::Released));
             for asked in [(other, leaf.round), (leaf.exchange, round(3))] {
@@ -467,12 +467,12 @@ mod tests {
 
     #[test]
     fn in_a_later_round_it_does_not_matter_what_was_seen_when() {
-        let unseen = Seen { entry: None, receipt: Some(at(900)) };
+        let unseen = Observations { entry: None, receipt: Some(at(900)) };
         for verdict in [Verdict::Released, Verdict::Expired] {
             let leaf = Leaf { round: round(2), ..leaf(verdict) };
-            assert_eq!(may_vote(&Signed::default(), &unseen, &leaf, SKEW), Ok(()));
+            assert_eq!(may_vote(&PriorSignatures::default(), &unseen, &leaf, SKEW), Ok(()));
         }
-        let promised = Signed { promised: Some(round(2)), ..Signed::default() };
+        let promised = PriorSignatures { promised: Some(round(2)), ..PriorSignatures::default() };
         assert_eq!(
             may_vote(&promised, &unseen, &later(2), SKEW),
             Ok(()),
@@ -480,18 +480,18 @@ mod tests {
         );
         assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Ok(()));
         let refusal = Refusal::Promised { promised: round(4), asked: round(3) };
-        let promised = Signed { promised: Some(round(4)), ..Signed::default() };
+        let promised = PriorSignatures { promised: Some(round(4)), ..PriorSignatures::default() };
         assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Err(refusal));
     }
 
     #[test]
     fn in_a_later_round_a_share_takes_a_quorum_of_acknowledgements_whatever_was_promised() {
         for promised in [None, Some(round(2)), Some(round(9))] {
-            let signed = Signed { promised, ..Signed::default() };
+            let signed = PriorSignatures { promised, ..PriorSignatures::default() };
             assert_eq!(share(&signed, &later(2), ALL), Ok(Verdict::Released));
             for found in 0..3 {
                 let refusal = Refusal::NotAcknowledged { round: round(2), needed: 3, found };
-                let acknowledged = Acknowledged { found, ..ALL };
+                let acknowledged = AcknowledgementCount { found, ..ALL };
                 assert_eq!(share(&signed, &later(2), acknowledged), Err(refusal));
             }
             let asked = (later(2).exchange, round(2));
@@ -499,28 +499,28 @@ mod tests {
         }
     }
 
-    const CONTESTED: Contested = Contested {
+    const CONTESTED: ContestedExchange = ContestedExchange {
         last: Some(Round::FIRST),
         waited: Span::from_seconds(1),
         token: false,
-        outlook: Outlook { certified: false, receipt: true, answered: false, due: false },
+        outlook: DecisionGrounds { certified: false, receipt: true, answered: false, due: false },
     };
 
-    fn state(signed: &Signed, contested: &Contested, asked: u32) -> Result<(), Refusal> {
+    fn state(signed: &PriorSignatures, contested: &ContestedExchange, asked: u32) -> Result<(), Refusal> {
         may_state(signed, contested, round(asked), Span::from_seconds(1))
     }
 
     #[test]
     fn a_statement_is_for_the_next_round_above_every_promise() {
-        let fresh = Signed::default();
+        let fresh = PriorSignatures::default();
         assert_eq!(state(&fresh, &CONTESTED, 2), Ok(()));
         assert!(matches!(state(&fresh, &CONTESTED, 1), Err(Refusal::FirstRound { .. })));
         assert_eq!(state(&fresh, &CONTESTED, 3), Err(Refusal::NotNext { last: 1, asked: round(3) }));
-        let unknown = Contested { last: None, ..CONTESTED };
+        let unknown = ContestedExchange { last: None, ..CONTESTED };
         assert_eq!(state(&fresh, &unknown, 2), Err(Refusal::NotNext { last: 0, asked: round(2) }));
-        let third = Contested { last: Some(round(2)), ..CONTESTED };
+        let third = ContestedExchange { last: Some(round(2)), ..CONTESTED };
         for promised in [2, 3, 4] {
-            let signed = Signed { promised: Some(round(promised)), ..fresh };
+            let signed = PriorSignatures { promised: Some(round(promised)), ..fresh };
             let refusal = Refusal::Promised { promised: round(promised), asked: round(3) };
             assert_eq!(state(&signed, &third, 3), if promised < 3 { Ok(()) } else { Err(refusal) });
         }
@@ -528,20 +528,20 @@ mod tests {
 
     #[test]
     fn a_statement_waits_until_it_may_be_of_use() {
-        let fresh = Signed::default();
-        let token = Contested { token: true, ..CONTESTED };
+        let fresh = PriorSignatures::default();
+        let token = ContestedExchange { token: true, ..CONTESTED };
         assert_eq!(state(&fresh, &token, 2), Err(Refusal::Decided));
         let waited = Span::from_millis(999);
         let refusal = Refusal::TooSoon { waited, patience: Span::from_seconds(1) };
-        assert_eq!(state(&fresh, &Contested { waited, ..CONTESTED }, 2), Err(refusal));
-        let outlook = |outlook| Contested { outlook, ..CONTESTED };
-        let none = Outlook::default();
+        assert_eq!(state(&fresh, &ContestedExchange { waited, ..CONTESTED }, 2), Err(refusal));
+        let outlook = |outlook| ContestedExchange { outlook, ..CONTESTED };
+        let none = DecisionGrounds::default();
         assert_eq!(state(&fresh, &outlook(none), 2), Err(Refusal::NothingYet));
         for some in [
-            Outlook { certified: true, ..none },
-            Outlook { receipt: true, ..none },
-            Outlook { answered: true, ..none },
-            Outlook { due: true, ..none },
+            DecisionGrounds { certified: true, ..none },
+            DecisionGrounds { receipt: true, ..none },
+            DecisionGrounds { answered: true, ..none },
+            DecisionGrounds { due: true, ..none },
         ] {
             assert_eq!(state(&fresh, &outlook(some), 2), Ok(()));
         }
@@ -570,7 +570,7 @@ mod tests {
             let (mut promised, mut done) = (None, Vec::new());
             for (ask, number, verdict) in asks {
                 let leaf = leaf(number, verdict);
-                let signed = Signed {
+                let signed = PriorSignatures {
                     voted: voted.get(&number).copied(),
                     acknowledged: acknowledged.get(&number).copied(),
                     promised,
@@ -587,7 +587,7 @@ mod tests {
                     2 if share(&signed, &leaf, NONE).is_ok() => done.push(Done::Shared(number)),
                     3 => {
                         let last = Round::new(number);
-                        if state(&signed, &Contested { last, ..CONTESTED }, number + 1).is_ok() {
+                        if state(&signed, &ContestedExchange { last, ..CONTESTED }, number + 1).is_ok() {
                             promised = Round::new(number + 1);
                             done.push(Done::Stated(number + 1));
                         }

@@ -11,7 +11,7 @@
 //! - What a member is blamed for, and that it was cleared, is there after a restart (`Store::blamed`;
 //!   `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
 //! - A roll-back that was found stays found ([`Store::roll_back`]; `who_is_shown_a_later_number_of_its_own_signs_nothing_any_more`).
-//! - The log counts as vouched for up to an entry once the votes of a quorum on it are on disk ([`Store::vouch`];
+//! - The log counts as vouched for up to an entry once the votes of a quorum on it are on disk ([`Store::set_checkpoint`];
 //!   `what_shows_that_the_log_is_vouched_for_is_there_after_a_restart`).
 //! - Of each member the object with the highest number that it signed is written with what is written anyway, and by a sync of
 //!   its own only when the node stops ([`Store::note`]; `what_others_signed_last_goes_to_disk_with_what_is_written_anyway`).
@@ -30,7 +30,7 @@
 pub(super) mod blamed;
 mod bundles;
 mod inherited;
-mod left;
+mod truncated_forks;
 
 use std::sync::Arc;
 
@@ -45,15 +45,15 @@ use fairpost_proto::vote::{Certificate, Vote};
 use parking_lot::Mutex;
 use rand::RngCore as _;
 
-use super::newest::{Newest, Numbered};
-pub use super::records::{Chosen, Held, Receipt, SigningState, Stated, name};
-use super::rules::{Log, Signed};
-use super::tally::{self, Counted, Leaves, Tally};
+use super::latest_signatures::{LatestSignatures, NumberedSignature};
+pub use super::records::{ChosenBallot, CertificateLocation, Receipt, SigningState, StoredStatement, name};
+use super::rules::{Log, PriorSignatures};
+use super::tally::{self, CountedVote, LeafSet, Tally};
 use crate::keys::{self, KeySource};
 use crate::ledger::{Block, read_time};
-use crate::store::{self, Column, Database, Durability, Handle, Ops, Order};
+use crate::store::{self, Column, Database, Durability, Handle, WriteOps, Order};
 pub use inherited::Index;
-pub use left::Left;
+pub use truncated_forks::TruncatedEntry;
 
 const VOTED: Column = Column::new("voted");
 const BALLOTS: Column = Column::unfiltered("ballots");
@@ -119,7 +119,7 @@ impl From<cbor::Error> for Error {
     }
 }
 
-impl Stated {
+impl StoredStatement {
     fn to_bytes(&self) -> Vec<u8> {
         let certificate = self.certificate.as_ref().map(Certificate::to_bytes);
         let mut writer = Writer::new();
@@ -167,9 +167,9 @@ pub struct Deadlines {
 pub struct Store {
     database: Database,
     writer: Handle,
-    newest: Arc<Mutex<Newest>>,
-    vouched: Arc<left::Vouched>,
-    arrivals: Arc<inherited::Arrivals>,
+    newest: Arc<Mutex<LatestSignatures>>,
+    vouched: Arc<truncated_forks::Checkpoint>,
+    arrivals: Arc<inherited::PendingImports>,
 }
 
 impl Store {
@@ -204,8 +204,8 @@ impl Store {
         let (newest, vouched, arrivals) = Default::default();
         let store = Self { database, writer, newest, vouched, arrivals };
         store.restore_newest()?;
-        store.restore_vouched()?;
-        if share.held() == keys::Held::Nothing {
+        store.restore_checkpoint()?;
+        if share.held() == keys::ShareAvailability::Nothing {
             let standing =
                 share.damage().map(|problem| SigningState::Damaged { problem: problem.to_owned() });
             return Ok((store, standing.unwrap_or(SigningState::NoShare)));
@@ -227,7 +227,7 @@ impl Store {
         };
         let standing = match (standing, store.rolled_back()?) {
             (SigningState::Open, Some((own, found))) => SigningState::RolledBack { own, found },
-            (SigningState::Open, None) if share.held() == keys::Held::Locked => SigningState::Locked,
+            (SigningState::Open, None) if share.held() == keys::ShareAvailability::Locked => SigningState::Locked,
             (standing, _) => standing,
         };
         Ok((store, standing))
@@ -255,7 +255,7 @@ impl Store {
     }
 
     pub async fn write_newest(&self) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         self.put_newest(&mut ops);
         if ops.is_empty() {
             return Ok(());
@@ -263,7 +263,7 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    fn put_newest(&self, ops: &mut Ops) {
+    fn put_newest(&self, ops: &mut WriteOps) {
         for (member, bytes) in self.newest.lock().take_changed() {
             ops.put(NEWEST, member.as_bytes(), bytes);
         }
@@ -272,7 +272,7 @@ impl Store {
     /// Keeps, synced, that this server was rolled back: it remembered to have numbered as far as `own`, and had signed
     /// something under the number `found`.
     pub async fn roll_back(&self, own: u64, found: u64) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, ROLLED_BACK, Writer::new().array(2).uint(own).uint(found).finish());
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
@@ -299,17 +299,17 @@ impl Store {
     async fn mark(&self) -> Result<[u8; 16], Error> {
         let mut id = [0; 16];
         rand::rngs::OsRng.fill_bytes(&mut id);
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, ID, id.to_vec());
         self.writer.write(ops, Durability::Synced).await?;
         Ok(id)
     }
 
     /// What this server has signed about an exchange: its vote and its acknowledgement in this round, and its promise.
-    pub fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<Signed, Error> {
+    pub fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Error> {
         let voted = self.database.get(VOTED, voted_key(exchange, round))?;
         let promised = self.database.get(PROMISED, exchange.as_bytes())?;
-        Ok(Signed {
+        Ok(PriorSignatures {
             voted: voted
                 .map(|bytes| Digest::from_slice(&bytes).ok_or_else(|| damaged("a vote")))
                 .transpose()?,
@@ -347,7 +347,7 @@ impl Store {
         if self.receipt(exchange)?.is_some() {
             return Ok(());
         }
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         put_receipt(&mut ops, exchange, receipt);
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
@@ -372,9 +372,9 @@ impl Store {
             let nro = if column == RECEIPTS {
                 Receipt::parse(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
-                Some(left::read_opening(&value)?.nro)
+                Some(truncated_forks::read_opening(&value)?.nro)
             } else {
-                Some(left::read_demand(&value)?.nro)
+                Some(truncated_forks::read_demand(&value)?.nro)
             };
             if let Some(nro) = nro {
                 let nro = Cose::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
@@ -389,7 +389,7 @@ impl Store {
     /// Drops what parties have signed in these exchanges; there is nothing to drop any more of entries before `next`. When a receipt
     /// was first seen stays.
     pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for exchange in exchanges {
             if let Some(Receipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
                 put_receipt(&mut ops, exchange, &Receipt { seen, signed: None });
@@ -422,7 +422,7 @@ impl Store {
     }
 
     /// The ballot chosen for just this block.
-    pub fn chosen(&self, block: &Block) -> Result<Option<Chosen>, Error> {
+    pub fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         let named = match reader.array("a ballot", 4)? {
@@ -431,11 +431,11 @@ impl Store {
             found => return Err(cbor::Error::Length { what: "a ballot", expected: "3 or 4", found }.into()),
         };
         let number = reader.uint()?;
-        let leaves = Leaves::parse(reader.bytes()?, block.leaves.len());
+        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len());
         let ballot = Digest::new(reader.bytes32("the ballot's root")?);
         let log = if named { Some(Digest::new(reader.bytes32("the log's root")?)) } else { None };
         reader.finish()?;
-        Ok(leaves.and_then(|leaves| Chosen::of(block, number, leaves, ballot, log)))
+        Ok(leaves.and_then(|leaves| ChosenBallot::of(block, number, leaves, ballot, log)))
     }
 
     /// Whether a ballot was chosen under this sequence, whatever the block: none if not, else whether it is for any leaf.
@@ -460,10 +460,10 @@ impl Store {
     /// receipts that are among those that it does not vote for.
     pub async fn choose(
         &self,
-        choices: &[(Block, Leaves)],
+        choices: &[(Block, LeafSet)],
         receipts: &[(ExchangeId, Timestamp)],
     ) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for (exchange, seen) in receipts {
             if self.receipt(exchange)?.is_none() {
                 put_receipt(&mut ops, exchange, &Receipt { seen: *seen, signed: None });
@@ -496,13 +496,13 @@ impl Store {
     }
 
     /// The votes that are stored for an entry: those of certificates, or those that vouch for the log.
-    pub fn certificate(&self, block: &Block) -> Result<Vec<Counted>, Error> {
+    pub fn certificate(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
         let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
         votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
     }
 
     /// The certificate of the highest round that is stored for an exchange, whatever log it belongs to.
-    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<Held>, Error> {
+    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Error> {
         let mut held = self.database.prefix(HELD, exchange.as_bytes(), Order::Descending)?;
         let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
         let round = key.get(32..).and_then(parse_round).ok_or_else(|| damaged("a certificate's key"))?;
@@ -512,13 +512,13 @@ impl Store {
         let entry = Digest::new(reader.bytes32("the entry's name")?);
         let place = crate::ledger::read_place(&mut reader)?;
         reader.finish()?;
-        Ok(Some(Held { round, sequence, entry, place }))
+        Ok(Some(CertificateLocation { round, sequence, entry, place }))
     }
 
     /// What was stated for an exchange and round.
-    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<Stated>, Error> {
+    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
-        bytes.map(|bytes| Stated::parse(&bytes)).transpose()
+        bytes.map(|bytes| StoredStatement::parse(&bytes)).transpose()
     }
 
     /// Writes, synced and as a whole, what will be stated for an exchange and round, the promise that goes with it, and what opened
@@ -527,15 +527,15 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: Round,
-        stated: Stated,
+        stated: StoredStatement,
         openings: &[Opening],
-    ) -> Result<Stated, Error> {
+    ) -> Result<StoredStatement, Error> {
         let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the counter"))?;
-        let stated = Stated { number, ..stated };
-        let mut ops = Ops::new();
+        let stated = StoredStatement { number, ..stated };
+        let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
-        left::put_openings(&mut ops, openings);
+        truncated_forks::put_openings(&mut ops, openings);
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
         self.writer.write(ops, Durability::Synced).await?;
         Ok(stated)
@@ -555,7 +555,7 @@ impl Store {
 
     /// Writes, synced and as a whole, that this server acknowledges the certificates of these leaves.
     pub async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
-        let (mut ops, mut number) = (Ops::new(), self.number()?);
+        let (mut ops, mut number) = (WriteOps::new(), self.number()?);
         for leaf in leaves {
             number = number.checked_add(1).ok_or_else(|| damaged("the counter"))?;
             let record = Writer::new().array(2).uint(number).bytes(leaf.hash().as_bytes()).finish();
@@ -590,7 +590,7 @@ impl Store {
         &self,
         quorums: &[(ExchangeId, Round, Vec<Cose<Acknowledgement>>)],
     ) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for (exchange, round, acknowledgements) in quorums {
             ops.put(ACKNOWLEDGEMENTS, round_key(exchange, *round), write_acknowledgements(acknowledgements));
         }
@@ -599,9 +599,9 @@ impl Store {
     }
 
     /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
-    /// vouched for as far as was said ([`Self::vouch`]).
-    pub async fn put_certificates(&self, tallies: &[(Tally, Leaves)]) -> Result<(), Error> {
-        let mut ops = Ops::new();
+    /// vouched for as far as was said ([`Self::set_checkpoint`]).
+    pub async fn put_certificates(&self, tallies: &[(Tally, LeafSet)]) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
         for (tally, certified) in tallies {
             let (sequence, entry) = (tally.block().sequence, name(tally.block()));
             for (place, leaf) in tally.fresh(certified) {
@@ -616,9 +616,9 @@ impl Store {
             }
         }
         self.put_newest(&mut ops);
-        let vouched = self.put_vouched(&mut ops);
+        let vouched = self.put_checkpoint(&mut ops);
         self.writer.write(ops, Durability::Synced).await?;
-        self.keeps_vouched(vouched);
+        self.checkpoint_stored(vouched);
         Ok(())
     }
 }
@@ -643,7 +643,7 @@ pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
 }
 
 /// The votes on this block, from what is stored. They were checked before.
-pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<Counted>, Error> {
+pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<CountedVote>, Error> {
     let mut reader = Reader::new(bytes);
     // Of each member at most two.
     let count = reader.array("the votes", 128)?;
@@ -651,8 +651,8 @@ pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<Counted>, Er
     for _ in 0..count {
         reader.array_of("a vote", 2, "2")?;
         let vote = Cose::<Vote>::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
-        let leaves = Leaves::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
-        votes.push(Counted { vote, leaves });
+        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
+        votes.push(CountedVote { vote, leaves });
     }
     reader.finish()?;
     Ok(votes)
@@ -662,7 +662,7 @@ fn certificate_key(block: &Block) -> Vec<u8> {
     [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
 }
 
-fn put_receipt(ops: &mut Ops, exchange: &ExchangeId, receipt: &Receipt) {
+fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &Receipt) {
     let (nro, nrr) = match &receipt.signed {
         Some((nro, nrr)) => (Some(nro.as_slice()), Some(nrr.as_slice())),
         None => (None, None),
@@ -684,7 +684,7 @@ fn round_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
 
 /// The number of an object that was checked before it was stored.
 pub(crate) fn stored_number(bytes: &[u8]) -> Result<u64, Error> {
-    Numbered::parse(bytes).map(|object| object.number()).map_err(|error| Error::Damaged(error.to_string()))
+    NumberedSignature::parse(bytes).map(|object| object.number()).map_err(|error| Error::Damaged(error.to_string()))
 }
 
 fn damaged(what: &str) -> Error {

@@ -21,15 +21,15 @@ use fairpost_proto::round::Acknowledgement;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::{Certificate, Vote};
 
-use crate::ledger::{Block, Standing};
-pub use crate::messages::Received;
-use crate::messages::signer::{self, NotSigned};
+use crate::ledger::{Block, ExchangeStatus};
+pub use crate::messages::ReceivedVote;
+use crate::messages::signer::{self, SignerError};
 
 /// Which leaves of an entry: bit `i` stands for leaf `i`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Leaves(Vec<u8>);
+pub struct LeafSet(Vec<u8>);
 
-impl Leaves {
+impl LeafSet {
     pub fn none(count: usize) -> Self {
         Self(vec![0; count.div_ceil(8)])
     }
@@ -77,7 +77,7 @@ impl Leaves {
 }
 
 /// The root of a ballot with these leaves (RFC 9162 §2.1.1).
-pub fn root(block: &Block, leaves: &Leaves) -> Digest {
+pub fn root(block: &Block, leaves: &LeafSet) -> Digest {
     let chosen = block.leaves.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
     merkle::root(&chosen.map(|(_, leaf)| leaf.hash()).collect::<Vec<_>>())
 }
@@ -85,7 +85,7 @@ pub fn root(block: &Block, leaves: &Leaves) -> Digest {
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     #[error(transparent)]
-    Signer(#[from] NotSigned),
+    Signer(#[from] SignerError),
     #[error("the vote is on entry {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
     #[error("the vote's ballot has root {expected}, but the listed leaves give {found}")]
@@ -99,7 +99,7 @@ pub enum Problem {
 impl Problem {
     /// Whether it is of another cluster or view: no honest member sends it, and nobody looked at its signature.
     pub fn is_foreign(&self) -> bool {
-        matches!(self, Self::Signer(problem) if !matches!(problem, NotSigned::Signature(_)))
+        matches!(self, Self::Signer(problem) if !matches!(problem, SignerError::Signature(_)))
     }
 }
 
@@ -122,17 +122,17 @@ fn contradiction(both: &[Signed<Vote>; 2]) -> String {
     )
 }
 
-impl From<&Counted> for Received {
-    fn from(counted: &Counted) -> Self {
+impl From<&CountedVote> for ReceivedVote {
+    fn from(counted: &CountedVote) -> Self {
         Self { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() }
     }
 }
 
 /// A vote that counts, with the leaves in its ballot.
 #[derive(Clone, Debug)]
-pub struct Counted {
+pub struct CountedVote {
     pub vote: Signed<Vote>,
-    pub leaves: Leaves,
+    pub leaves: LeafSet,
 }
 
 /// The votes on one entry, by the member's index.
@@ -141,22 +141,22 @@ pub struct Tally {
     block: Block,
     /// The leaves' hashes, in order.
     hashes: Vec<Digest>,
-    votes: BTreeMap<u16, Counted>,
+    votes: BTreeMap<u16, CountedVote>,
     /// Empty votes on just this log, in whose place their authors' later ones count.
-    replaced: BTreeMap<u16, Counted>,
+    replaced: BTreeMap<u16, CountedVote>,
     /// The leaves whose certificates lie in the store, synced.
-    stored: Leaves,
+    stored: LeafSet,
     /// The leaves whose exchange has had a further round since.
-    superseded: Leaves,
+    superseded: LeafSet,
     /// For leaves of later rounds: who has acknowledged the certificate, by place and member's index.
     acknowledged: BTreeMap<usize, BTreeMap<u16, Signed<Acknowledgement>>>,
     /// The leaves of later rounds of which the acknowledgements of a quorum lie in the store, synced.
-    confirmed: Leaves,
+    confirmed: LeafSet,
 }
 
 impl Tally {
     pub fn new(block: Block) -> Self {
-        let stored = Leaves::none(block.leaves.len());
+        let stored = LeafSet::none(block.leaves.len());
         let (superseded, confirmed) = (stored.clone(), stored.clone());
         let hashes = block.leaves.iter().map(Leaf::hash).collect();
         let (votes, replaced, acknowledged) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -168,7 +168,7 @@ impl Tally {
     }
 
     /// The place of the leaf by which an exchange stands so; none if it is not here, where the exchange has it.
-    pub fn place_of(&self, exchange: &Standing) -> Option<usize> {
+    pub fn place_of(&self, exchange: &ExchangeStatus) -> Option<usize> {
         let place = exchange.place as usize;
         let leaf = self.block.leaves.get(place).filter(|_| self.block.sequence == exchange.sequence)?;
         let found = (leaf.exchange, leaf.round, leaf.verdict);
@@ -176,7 +176,7 @@ impl Tally {
     }
 
     /// Counts a vote; `false` if it was there already.
-    pub fn add(&mut self, view: &View, counted: Counted) -> Result<bool, Problem> {
+    pub fn add(&mut self, view: &View, counted: CountedVote) -> Result<bool, Problem> {
         let (index, member) = signer::author(view, &counted.vote)?;
         let vote = counted.vote.payload();
         let (expected, found) = (self.block.sequence, vote.sequence);
@@ -186,7 +186,7 @@ impl Tally {
         if self.votes.get(&index).is_some_and(|held| held.vote.bytes() == counted.vote.bytes()) {
             return Ok(false);
         }
-        counted.vote.verify(&member.identity).map_err(NotSigned::Signature)?;
+        counted.vote.verify(&member.identity).map_err(SignerError::Signature)?;
         // Whatever leaves another says that it is for: the two signatures speak for themselves.
         if let Some(held) = self.votes.get(&index).filter(|held| !was_left(held.vote.payload(), vote)) {
             let first = held.vote.payload();
@@ -207,7 +207,7 @@ impl Tally {
     }
 
     /// Has the vote count for its author, and keeps what it takes the place of, if that vouches for this log.
-    fn put(&mut self, index: u16, counted: Counted) {
+    fn put(&mut self, index: u16, counted: CountedVote) {
         if let Some(before) = self.votes.insert(index, counted)
             && self.names_this_log(before.vote.payload())
         {
@@ -220,27 +220,27 @@ impl Tally {
     }
 
     /// The root of a ballot with these leaves: most members vote for the same ones.
-    fn root(&self, leaves: &Leaves) -> Digest {
+    fn root(&self, leaves: &LeafSet) -> Digest {
         match self.votes.values().find(|counted| counted.leaves == *leaves) {
             Some(counted) => counted.vote.payload().ballot,
             None => merkle::root(&self.ballot(leaves)),
         }
     }
 
-    fn ballot(&self, leaves: &Leaves) -> Vec<Digest> {
+    fn ballot(&self, leaves: &LeafSet) -> Vec<Digest> {
         let chosen = self.hashes.iter().enumerate().filter(|(place, _)| leaves.contains(*place));
         chosen.map(|(_, hash)| *hash).collect()
     }
 
     /// Counts this member's own vote, which it has just signed.
-    pub fn add_own(&mut self, view: &View, counted: Counted) {
+    pub fn add_own(&mut self, view: &View, counted: CountedVote) {
         if let Some((index, _)) = view.member_by_key(*counted.vote.signer()) {
             self.votes.insert(index, counted);
         }
     }
 
     /// Takes back votes that were counted and stored before, in the order of [`Self::shown`]; they are not checked again.
-    pub fn restore(&mut self, view: &View, stored: Vec<Counted>) {
+    pub fn restore(&mut self, view: &View, stored: Vec<CountedVote>) {
         for counted in stored {
             if let Some((index, _)) = view.member_by_key(*counted.vote.signer()) {
                 self.put(index, counted);
@@ -265,13 +265,13 @@ impl Tally {
     }
 
     /// The leaves that a quorum voted for and whose certificates are not stored yet; none if there is none.
-    pub fn unstored(&self, view: &View) -> Option<Leaves> {
+    pub fn unstored(&self, view: &View) -> Option<LeafSet> {
         let certified = self.certified(view);
         (!self.stored.covers(&certified)).then_some(certified)
     }
 
     /// The certificates of these leaves are stored, with the votes of `written`. Gives those of them that were not before.
-    pub fn keep(&mut self, written: Self, certified: Leaves) -> Vec<Leaf> {
+    pub fn keep(&mut self, written: Self, certified: LeafSet) -> Vec<Leaf> {
         // This tally may have come into memory anew while they were written.
         for (member, counted) in written.votes {
             self.votes.entry(member).or_insert(counted);
@@ -287,7 +287,7 @@ impl Tally {
     }
 
     /// Those of `certified` whose certificates are not stored yet.
-    pub fn fresh(&self, certified: &Leaves) -> Vec<(usize, &Leaf)> {
+    pub fn fresh(&self, certified: &LeafSet) -> Vec<(usize, &Leaf)> {
         let leaves = self.block.leaves.iter().enumerate();
         leaves.filter(|(place, _)| certified.contains(*place) && !self.stored.contains(*place)).collect()
     }
@@ -346,7 +346,7 @@ impl Tally {
         if self.acknowledged.get(&place).is_some_and(|held| held.contains_key(&index)) {
             return Ok(None);
         }
-        signed.verify(&member.identity).map_err(NotSigned::Signature)?;
+        signed.verify(&member.identity).map_err(SignerError::Signature)?;
         self.acknowledged.entry(place).or_default().insert(index, signed);
         Ok(Some(place))
     }
@@ -380,24 +380,24 @@ impl Tally {
         self.block.leaves.get(place).filter(|_| self.stored.contains(place))
     }
 
-    pub fn votes(&self) -> impl Iterator<Item = &Counted> {
+    pub fn votes(&self) -> impl Iterator<Item = &CountedVote> {
         self.votes.values()
     }
 
     /// What is stored, and shown to others: the votes that count, and before them those in whose place they came. Those still show that
     /// their authors have signed this log, and it may take them to convince whoever takes it over.
-    pub fn shown(&self) -> impl Iterator<Item = &Counted> {
+    pub fn shown(&self) -> impl Iterator<Item = &CountedVote> {
         self.replaced.values().chain(self.votes.values())
     }
 
     /// Whether a quorum has signed just the log that ends in this block.
-    pub fn is_vouched(&self, view: &View) -> bool {
+    pub fn is_checkpointed(&self, view: &View) -> bool {
         let same = self.votes.values().filter(|counted| self.names_this_log(counted.vote.payload()));
         same.count() >= view.quorum().q()
     }
 
     /// The vote that this member gave, if it counts.
-    pub fn vote_of(&self, member: u16) -> Option<&Counted> {
+    pub fn vote_of(&self, member: u16) -> Option<&CountedVote> {
         self.votes.get(&member)
     }
 
@@ -417,8 +417,8 @@ impl Tally {
         (0..view.quorum().n() as u16).filter(|index| !self.votes.contains_key(index)).collect()
     }
 
-    pub fn certified(&self, view: &View) -> Leaves {
-        let mut certified = Leaves::none(self.block.leaves.len());
+    pub fn certified(&self, view: &View) -> LeafSet {
+        let mut certified = LeafSet::none(self.block.leaves.len());
         for place in 0..self.block.leaves.len() {
             if self.votes.values().filter(|counted| counted.leaves.contains(place)).count()
                 >= view.quorum().q()
@@ -435,7 +435,7 @@ impl Tally {
         let q = view.quorum().q();
         let mut votes = Vec::with_capacity(q);
         // Most members vote for the same leaves, and so with the same proof.
-        let mut last: Option<(&Leaves, InclusionProof)> = None;
+        let mut last: Option<(&LeafSet, InclusionProof)> = None;
         for counted in self.votes.values().filter(|counted| counted.leaves.contains(place)).take(q) {
             let proof = match last.take().filter(|(leaves, _)| **leaves == counted.leaves) {
                 Some((_, proof)) => proof,

@@ -13,11 +13,11 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tonic::Status;
 
-use super::{Source, replaced};
+use super::{AuditSource, replaced};
 use crate::api::error::{self, internal};
 use crate::history::{entry_of, kept_of};
 use crate::host::background::Pace;
-use crate::host::halt::halted;
+use crate::host::shutdown::halted;
 use crate::ledger::Block;
 use crate::witness::tally::Tally;
 
@@ -28,7 +28,7 @@ pub(in crate::api) const PIECE: usize = 256 * 1024;
 const LONGEST_REST: Duration = Duration::from_millis(500);
 
 pub(super) struct Export {
-    source: Source,
+    source: AuditSource,
     /// The header, until it was sent.
     header: Option<Header>,
     /// Sequence of the entry to go on with.
@@ -74,7 +74,7 @@ pub(super) fn span(
 }
 
 impl Export {
-    pub(super) fn begin(source: Source, asked: &ExportEvidenceRequest) -> Result<Self, Status> {
+    pub(super) fn begin(source: AuditSource, asked: &ExportEvidenceRequest) -> Result<Self, Status> {
         let size_at = |sequence: u64| match sequence {
             0 => Ok(0),
             sequence => {
@@ -109,7 +109,7 @@ impl Pieces for Export {
             match self.entry.take() {
                 Some((tally, place)) => {
                     records.extend(frame(&self.kept(&tally, place)?));
-                    self.go_on(tally, place.saturating_add(1));
+                    self.resume_from(tally, place.saturating_add(1));
                 }
                 None if self.next > self.until => break,
                 None => {
@@ -118,7 +118,7 @@ impl Pieces for Export {
                     let tally = self.source.witness.tally(&block).map_err(internal)?;
                     records.extend(frame(&entry_of(&tally).to_bytes()));
                     self.next = self.next.saturating_add(1);
-                    self.go_on(Arc::new(tally), 0);
+                    self.resume_from(Arc::new(tally), 0);
                 }
             }
         }
@@ -127,7 +127,7 @@ impl Pieces for Export {
 }
 
 impl Export {
-    fn go_on(&mut self, tally: Arc<Tally>, place: usize) {
+    fn resume_from(&mut self, tally: Arc<Tally>, place: usize) {
         if place < tally.block().leaves.len() {
             self.entry = Some((tally, place));
         }

@@ -8,7 +8,7 @@ use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::leaf::Leaf;
 use tonic::Status;
 
-use super::{Source, code};
+use super::{AuditSource, code};
 use crate::api::error::{bad_field, internal};
 use crate::ledger::{Block, Exchanges as _};
 use crate::witness::tally::Tally;
@@ -18,7 +18,7 @@ const MOST: u32 = 1000;
 /// The most leaves that one answer looks at.
 const LOOKED_AT: usize = 8192;
 
-pub(super) struct Asked {
+pub(super) struct ListQuery {
     /// Sequence of the entry, and place of the leaf, to go on with.
     from: Option<(u64, u32)>,
     limit: usize,
@@ -28,7 +28,7 @@ pub(super) struct Asked {
     until: Option<u64>,
 }
 
-impl Asked {
+impl ListQuery {
     pub(super) fn parse(request: &ListExchangesRequest) -> Result<Self, Status> {
         let from = match request.cursor.as_slice() {
             [] => None,
@@ -72,7 +72,7 @@ fn write_cursor(sequence: u64, place: u32) -> Vec<u8> {
     [&sequence.to_be_bytes()[..], &place.to_be_bytes()].concat()
 }
 
-pub(super) fn page(source: &Source, asked: &Asked) -> Result<ListExchangesResponse, Status> {
+pub(super) fn page(source: &AuditSource, asked: &ListQuery) -> Result<ListExchangesResponse, Status> {
     let (mut sequence, mut skip) = match asked.from {
         Some((sequence, place)) => (sequence, place),
         None => {
@@ -106,8 +106,8 @@ pub(super) fn page(source: &Source, asked: &Asked) -> Result<ListExchangesRespon
 
 /// The exchange in a line, if it is asked for and this leaf is its last.
 fn summary(
-    source: &Source,
-    asked: &Asked,
+    source: &AuditSource,
+    asked: &ListQuery,
     leaf: &Leaf,
     tally: &Tally,
     place: u32,
@@ -154,7 +154,7 @@ mod tests {
         }
         let asked = |limit, verdict, cursor: &[u8]| {
             let cursor = cursor.to_vec();
-            Asked::parse(&ListExchangesRequest { limit, verdict, cursor, ..Default::default() }).is_ok()
+            ListQuery::parse(&ListExchangesRequest { limit, verdict, cursor, ..Default::default() }).is_ok()
         };
         assert!(asked(1, 0, b"") && asked(MOST, 4, &write_cursor(1, 0)));
         assert!(!asked(0, 0, b"") && !asked(MOST + 1, 0, b"") && !asked(1, 5, b"") && !asked(1, 0, b"x"));

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! - Operators alone may call, and no member ([`Gate::operator_alone`]): parties' addresses are personal data, and who is not
+//! - Operators alone may call, and no member ([`Authenticator::operator_alone`]): parties' addresses are personal data, and who is not
 //!   asked to look after a cluster need not know who writes to whom.
 //! - Who takes the log, or looks at addresses, stands in this node's log.
 //! - A call costs a bounded amount: an answer looks at so many leaves at most, a stream reads only as fast as its caller
@@ -11,7 +11,7 @@
 
 pub(super) mod export;
 mod list;
-pub(super) mod past;
+pub(super) mod past_epochs;
 mod show;
 
 use std::sync::Arc;
@@ -32,14 +32,14 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
-use super::auth::Gate;
-use super::engines::{Engines, named_epoch};
+use super::auth::Authenticator;
+use super::epoch_engines::{Engines, named_epoch};
 use super::error::{self, Answer};
 use crate::history;
-use crate::host::turns::off_thread;
+use crate::host::fair_semaphore::off_thread;
 use crate::members::wire;
 use crate::store::Ledger;
-use crate::witness::{self, copies};
+use crate::witness::{self, token_replication};
 
 /// How many calls of one operator may be under way, and of all together.
 const CALLS: (usize, usize) = (8, 16);
@@ -51,16 +51,16 @@ const CHECKING: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct Source {
+pub struct AuditSource {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub witness: witness::Handle,
-    pub copies: copies::Handle,
+    pub copies: token_replication::Handle,
 }
 
 pub struct AuditService {
-    gate: Gate,
+    gate: Authenticator,
     engines: Engines,
     history: history::Handle,
     calls: Arc<Places<KeyId>>,
@@ -70,7 +70,7 @@ pub struct AuditService {
 
 impl AuditService {
     pub fn new(
-        gate: Gate,
+        gate: Authenticator,
         engines: Engines,
         history: history::Handle,
         halted: watch::Receiver<bool>,
@@ -107,7 +107,7 @@ impl Audit for AuditService {
     async fn list_exchanges(&self, request: Request<ListExchangesRequest>) -> Answer<ListExchangesResponse> {
         let (_, place) = self.enter(&request, &self.calls)?;
         let source = self.engines.of(&request)?.audit.clone();
-        let asked = list::Asked::parse(&request.into_inner())?;
+        let asked = list::ListQuery::parse(&request.into_inner())?;
         let reading = off_thread(place, move || list::page(&source, &asked));
         reading.await.map_err(error::internal)?.map(Response::new)
     }
@@ -122,11 +122,11 @@ impl Audit for AuditService {
         let (epoch, asked) = (named_epoch(request.metadata().as_ref())?, *request.get_ref());
         info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator is exporting the evidence log");
         let is_past = |epoch: &u32| {
-            past::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
+            past_epochs::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
         };
         if let Some(epoch) = epoch.filter(is_past) {
             let history = self.history.clone();
-            let export = spawn_blocking(move || past::PastExport::begin(history, epoch, &asked)).await;
+            let export = spawn_blocking(move || past_epochs::PastExport::begin(history, epoch, &asked)).await;
             let pieces = export::stream(export.map_err(error::internal)??, place, self.halted.clone());
             return Ok(Response::new(match self.engines.newest() {
                 Some(engine) => export::paced(pieces, engine.contact.ledger.pace()),
@@ -154,7 +154,7 @@ fn search(
 ) -> Result<ExchangeDetails, Status> {
     let running = engines.all();
     let mut found = Vec::new();
-    found.extend(past::details(history, exchange, addresses)?);
+    found.extend(past_epochs::details(history, exchange, addresses)?);
     // An engine also knows of rounds without a verdict, so it wins a tie.
     for engine in running.iter().rev() {
         found.push(show::details(&engine.audit, exchange, addresses)?);

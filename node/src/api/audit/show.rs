@@ -6,12 +6,12 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use tonic::Status;
 
-use super::{Source, code, replaced};
+use super::{AuditSource, code, replaced};
 use crate::api::error::internal;
 use crate::host::clock;
 use crate::ledger::Exchange;
 
-pub(super) fn details(source: &Source, id: &ExchangeId, addresses: bool) -> Result<ExchangeDetails, Status> {
+pub(super) fn details(source: &AuditSource, id: &ExchangeId, addresses: bool) -> Result<ExchangeDetails, Status> {
     let inspected = source.witness.inspect(id).map_err(internal)?;
     let mut details = ExchangeDetails {
         first_seen_millis: inspected.receipt.map_or(0, Timestamp::millis),
@@ -59,7 +59,7 @@ pub(super) fn describe(
 }
 
 /// One round; and whether all is here that a share takes.
-fn round(source: &Source, exchange: &Exchange) -> Result<(ExchangeRound, bool), Status> {
+fn round(source: &AuditSource, exchange: &Exchange) -> Result<(ExchangeRound, bool), Status> {
     let block = source.ledger.block(exchange.sequence).map_err(internal)?.ok_or_else(replaced)?;
     let (leaf, place) = (exchange.leaf, exchange.place as usize);
     let tally = source.witness.tally(&block).map_err(internal)?;

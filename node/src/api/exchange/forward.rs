@@ -15,7 +15,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
 
-use crate::api::engines::Serving;
+use crate::api::epoch_engines::ActiveEngine;
 use crate::api::error;
 use crate::history::{self, Peer};
 
@@ -27,12 +27,12 @@ pub(super) type Client = ExchangeClient<Channel>;
 
 /// Whose the exchange is, seen from an engine.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum EpochDirection {
     Earlier,
     Later,
 }
 
-pub(super) struct Forwarding {
+pub(super) struct Forwarder {
     /// In the order in which they are asked.
     peers: Vec<Peer>,
     from: u32,
@@ -40,12 +40,12 @@ pub(super) struct Forwarding {
     otherwise: Status,
 }
 
-impl Forwarding {
+impl Forwarder {
     pub(super) fn new(
         history: &history::Handle,
         request: &Request<PartyRequest>,
-        engine: &Serving,
-        direction: Direction,
+        engine: &ActiveEngine,
+        direction: EpochDirection,
     ) -> Result<Self, Status> {
         let (from, metadata) = (engine.epoch(), request.metadata());
         if metadata.contains_key(FORWARDED) {
@@ -54,10 +54,10 @@ impl Forwarding {
         let sender = metadata.get(FROM_EPOCH).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();
         peers.retain(|peer| match (direction, sender) {
-            (Direction::Later, _) => peer.is_current && peer.epoch > from.max(sender.unwrap_or_default()),
-            (Direction::Earlier, Some(sender)) => peer.epoch < from.min(sender),
+            (EpochDirection::Later, _) => peer.is_current && peer.epoch > from.max(sender.unwrap_or_default()),
+            (EpochDirection::Earlier, Some(sender)) => peer.epoch < from.min(sender),
             // Former members that don't answer are most likely switched off.
-            (Direction::Earlier, None) => {
+            (EpochDirection::Earlier, None) => {
                 peer.is_current || peer.holdings.is_some() || peer.epoch + 1 == from
             }
         });

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | belongs to the newest epoch that runs here | that engine |
 //! | has its verdict in this member's history | the history |
-//! | is left to that engine by the [closings](crate::epochs::closing) of the epoch before | that engine |
+//! | is left to that engine by the [closings](crate::epochs::state_transfer) of the epoch before | that engine |
 //! | belongs to an earlier epoch that still runs here | that engine |
 //! | is of any other epoch | another member (`forward`) |
 //!
@@ -30,10 +30,10 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::forward::{Direction, Forwarding};
-use super::{dropped_by_policy, patience, state};
+use super::forward::{EpochDirection, Forwarder};
+use super::{dropped_by_policy, progress_timeout, state};
 use crate::api::admission::{Admission, Client};
-use crate::api::engines::{Engines, Serving, not_begun};
+use crate::api::epoch_engines::{Engines, ActiveEngine, not_begun};
 use crate::api::error::{self, Answer};
 use crate::contact;
 use crate::history;
@@ -52,9 +52,9 @@ pub struct ExchangeRouter {
 }
 
 enum Route {
-    Engine(Arc<Serving>),
+    Engine(Arc<ActiveEngine>),
     History(Box<VerdictRecord>),
-    Forward(Forwarding),
+    Forward(Forwarder),
 }
 
 /// Answers a unary call by its route; `$stored` makes the answer from the history.
@@ -64,7 +64,7 @@ macro_rules! routed {
             Route::Engine(engine) => engine.exchange.$call($request).await,
             Route::History(record) => Ok(Response::new($stored(*record))),
             Route::Forward(forwarding) => {
-                let limit = patience(&$request, $router.limit);
+                let limit = progress_timeout(&$request, $router.limit);
                 let call = async |mut client: super::forward::Client, request| client.$call(request).await;
                 Box::pin(forwarding.ask($request.into_inner(), limit, false, call)).await
             }
@@ -94,7 +94,7 @@ impl ExchangeRouter {
             match oldest.contact.ledger.tenure().owner_of(nro) {
                 Owner::This => return Ok(Route::Engine(oldest)),
                 Owner::Next if owner == Owner::Next => {
-                    return Forwarding::new(&self.history, request, &oldest, Direction::Later)
+                    return Forwarder::new(&self.history, request, &oldest, EpochDirection::Later)
                         .map(Route::Forward);
                 }
                 Owner::Next => {
@@ -113,13 +113,13 @@ impl ExchangeRouter {
             };
             (oldest, is_consulted) = (before, false);
         }
-        let forwarding = Forwarding::new(&self.history, request, &oldest, Direction::Earlier)?;
+        let forwarding = Forwarder::new(&self.history, request, &oldest, EpochDirection::Earlier)?;
         let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }
 
     /// Has this engine ask the epoch before about the exchange, if it has to. Returns whether it did.
-    async fn consult(&self, engine: &Serving, method: Method, request: &Request<PartyRequest>) -> bool {
+    async fn consult(&self, engine: &ActiveEngine, method: Method, request: &Request<PartyRequest>) -> bool {
         let tenure = engine.contact.ledger.tenure();
         let has_begun = engine.member.hand_over.begins().is_some_and(|begins| begins < clock::now());
         if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(Ownership::Unknown) {
@@ -140,12 +140,12 @@ impl ExchangeRouter {
             // The deadline may pass before the old members answer.
             let _ = engine.contact.check_time(&admitted, &receipt).await;
         }
-        let _ = timeout(patience(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
+        let _ = timeout(progress_timeout(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
         true
     }
 
     /// Whether this member has all that earlier epochs decided, and nobody can decide the exchange any more.
-    fn is_abandoned(&self, oldest: &Serving, exchange: &ExchangeId, created: Timestamp) -> bool {
+    fn is_abandoned(&self, oldest: &ActiveEngine, exchange: &ExchangeId, created: Timestamp) -> bool {
         oldest.member.hand_over.can_never_take_over(exchange, created)
             && self.history.missing_epochs(oldest.epoch()).is_empty()
     }
@@ -230,7 +230,7 @@ impl Service for ExchangeRouter {
     }
 
     async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
-        let owns = |engine: &Arc<Serving>| {
+        let owns = |engine: &Arc<ActiveEngine>| {
             engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == Owner::This
         };
         let engine = self.engines.all().into_iter().find(owns);

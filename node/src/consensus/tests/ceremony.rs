@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::double::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
-use crate::ceremony::machine::Log;
-use crate::ceremony::service::{Orderer, Others};
+use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
+use crate::ceremony::state_machine::CeremonyMachine;
+use crate::ceremony::service::{MessageProposer, PeerLinks};
 use crate::ceremony::testing;
-use crate::ceremony::trial::Account;
-use crate::consensus::grants::tests::electorate;
+use crate::ceremony::leader_probe::ProbeRequester;
+use crate::consensus::vote_grants::tests::electorate;
 use crate::consensus::{Handle, start};
 use crate::testing::{World, until};
 
@@ -23,7 +23,7 @@ use crate::testing::{World, until};
 #[derive(Default)]
 struct Net {
     mute: Mutex<Option<u16>>,
-    orderers: Mutex<Vec<(u16, Orderer)>>,
+    orderers: Mutex<Vec<(u16, MessageProposer)>>,
 }
 
 /// One member's way to the others.
@@ -32,7 +32,7 @@ struct Link {
     own: u16,
 }
 
-impl Others for Link {
+impl PeerLinks for Link {
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>> {
         let orderers = self.net.orderers.lock();
         let found = orderers.iter().find(|(of, _)| *of == member).map(|(_, orderer)| orderer.clone());
@@ -41,7 +41,7 @@ impl Others for Link {
             if mute {
                 return std::future::pending().await;
             }
-            found.ok_or("no such member")?.submit(Account::Member(own), message, true).await
+            found.ok_or("no such member")?.submit(ProbeRequester::Member(own), message, true).await
         })
     }
 
@@ -60,7 +60,7 @@ impl Others for Link {
 }
 
 struct Node {
-    orderer: Orderer,
+    orderer: MessageProposer,
     _folder: tempfile::TempDir,
 }
 
@@ -70,13 +70,13 @@ async fn four(world: &World, net: &Arc<Net>) -> Vec<Node> {
     let (hub, mut nodes) = (Arc::new(Hub::of(4)), Vec::new());
     for id in 1..=4_u16 {
         let folder = tempfile::tempdir().unwrap();
-        let stored = double::log(folder.path(), fixed_clock(1)).await;
-        let log = Log::new(&proposal, ApprovedProposal::new(proposal.clone()));
+        let stored = mocks::log(folder.path(), fixed_clock(1)).await;
+        let log = CeremonyMachine::new(&proposal, ApprovedProposal::new(proposal.clone()));
         let (own, wire) = (u64::from(id), Wire { from: id.into(), hub: Arc::clone(&hub) });
         let consensus =
             start(options(own), electorate(own, 4), stored, Arc::new(log.clone()), wire).await.unwrap();
         hub.add(consensus.clone());
-        let orderer = Orderer::new(consensus, log, Arc::new(Link { net: Arc::clone(net), own: id }));
+        let orderer = MessageProposer::new(consensus, log, Arc::new(Link { net: Arc::clone(net), own: id }));
         tokio::spawn(orderer.clone().pass_on());
         net.orderers.lock().push((id, orderer.clone()));
         nodes.push(Node { orderer, _folder: folder });
@@ -93,7 +93,7 @@ async fn what_a_member_would_have_tried_is_read_in_its_turn() {
     let nodes = four(&world, &net).await;
     let orderer = &nodes[0].orderer;
     let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel::<()>());
-    let member = Account::Member(2);
+    let member = ProbeRequester::Member(2);
     let first = orderer.read(member, move || {
         begin.send(()).unwrap();
         ended.recv()
@@ -126,11 +126,11 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     // One that does what it has to is not suspected, whoever would have it tried.
     until("a leader", || nodes.iter().all(|node| leads(node).is_some_and(|of| Some(of) == leads(&nodes[0]))))
         .await;
-    let (began, patience) = (Instant::now(), nodes[0].orderer.consensus.patience());
-    nodes[0].orderer.insist(Account::Own, first.clone());
+    let (began, patience) = (Instant::now(), nodes[0].orderer.consensus.progress_timeout());
+    nodes[0].orderer.order_with_retry(ProbeRequester::Own, first.clone());
     let attempt = |node: &Node| node.orderer.log.ceremony().progress().attempt;
     let begun = async {
-        while nodes[0].orderer.submit(Account::Own, first.clone(), false).await.is_err() {
+        while nodes[0].orderer.submit(ProbeRequester::Own, first.clone(), false).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -149,7 +149,7 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     let others: Vec<&Node> = (1..).zip(&nodes).filter(|(id, _)| *id != mute).map(|(_, node)| node).collect();
     let second = testing::begin(&mut state, &world);
     // Whoever sent it goes on until it is there.
-    let insist = || others[0].orderer.insist(Account::Operators, second.clone());
+    let insist = || others[0].orderer.order_with_retry(ProbeRequester::Operators, second.clone());
     let replaced = || {
         insist();
         others.iter().all(|node| leads(node).is_some_and(|of| of != mute))

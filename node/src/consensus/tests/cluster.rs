@@ -9,7 +9,7 @@ use futures::future::select_all;
 use openraft::RaftMetrics;
 use tokio::time::timeout;
 
-use super::double::{
+use super::mocks::{
     Far, Hub, Server, WAIT, fixed_clock, may_call, member, members, options, propose, settle, works,
 };
 use crate::consensus::{Error, Handle, Leader, Member};
@@ -69,7 +69,7 @@ impl Cluster {
     /// A node starts again with an empty disk.
     pub(super) async fn lose(&mut self, id: u64) {
         self.stop_node(id).await;
-        super::double::lose_all(&self.path(id)).await;
+        super::mocks::lose_all(&self.path(id)).await;
         self.start_node(id).await;
     }
 
@@ -267,7 +267,7 @@ async fn entries_lost_by_the_ledger_are_applied_again_from_the_log() {
     cluster.propose("two").await;
     let before = cluster.servers[&1].book.pages();
     cluster.stop_node(1).await;
-    super::double::lose_ledger(&cluster.path(1)).await;
+    super::mocks::lose_ledger(&cluster.path(1)).await;
     cluster.start_node(1).await;
     let after = cluster.agree_on("three").await;
     assert_eq!(after[..before.len()], before);

@@ -9,7 +9,7 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
-use super::double::{Hub, Server, WAIT, fixed_clock, members, works};
+use super::mocks::{Hub, Server, WAIT, fixed_clock, members, works};
 use crate::consensus::guard::tests::stamped;
 use crate::consensus::log_store::Clock;
 use crate::consensus::types::LogId;

@@ -12,21 +12,21 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::double::{
+use super::mocks::{
     Book, Disk, Hub, Server, WAIT, Wire, book, fixed_clock, in_front, log, may_call, member, members, open,
     options, shown_in_front, works,
 };
-use crate::consensus::backlog::MOST;
-use crate::consensus::grants::tests::{electorate, granted};
+use crate::consensus::apply_backlog::MOST;
+use crate::consensus::vote_grants::tests::{electorate, granted};
 use crate::consensus::guard::tests::stamped;
 use crate::consensus::guard::{AHEAD, Violation};
 use crate::consensus::log_store::LogStore;
-use crate::consensus::message::{self, Append, Elect, Elected, Front, Install, Installed};
+use crate::consensus::message::{self, AppendRequest, ElectionRequest, ElectionResponse, MessageHeader, InstallRequest, InstallResponse};
 use crate::consensus::snapshot::tests::packed;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
-use crate::consensus::{CHUNK_BYTES, Error, Handle, Keep, Options, Refusal, SnapshotError, start};
+use crate::consensus::{CHUNK_BYTES, Error, Handle, LogRetention, Options, Refusal, SnapshotError, start};
 use crate::store::{self, Database, Store, Writer};
 
 /// The first node of a cluster of this size, alone.
@@ -72,14 +72,14 @@ async fn forged_messages_reach_nothing() {
     let (_folder, hub, server) = alone().await;
     let handle = &server.handle;
     let vote = Vote::new_committed(9, 2);
-    let forged = Append { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let forged = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     let forged = in_front(&message::encode(&forged).unwrap());
     let refused = Err(Refusal::Guarded(Violation::NotTheSender { expected: 2, found: 3 }));
     assert_eq!(handle.append_entries(3, forged.clone()).await, refused);
-    let elect = message::encode(&Elect { vote: Vote::new(9, 2), last_log_id: None }).unwrap();
+    let elect = message::encode(&ElectionRequest { vote: Vote::new(9, 2), last_log_id: None }).unwrap();
     let elect = in_front(&elect);
     assert_eq!(handle.vote(3, elect).await, refused);
-    let head = Install { vote, meta: SnapshotMeta::default(), shown: Bytes::new() };
+    let head = InstallRequest { vote, meta: SnapshotMeta::default(), shown: Bytes::new() };
     let head = message::encode(&head).unwrap();
     let sent = stream::iter([Ok::<_, Infallible>(head)]);
     assert_eq!(handle.install_snapshot(3, sent).await, refused);
@@ -124,9 +124,9 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
     assert!(matches!(refused(anew), Violation::Rewrites { .. }));
 
     let elect = async |vote, millis| {
-        let message = message::encode(&Elect { vote, last_log_id: Some(next) }).unwrap();
+        let message = message::encode(&ElectionRequest { vote, last_log_id: Some(next) }).unwrap();
         let time = Timestamp::from_millis(millis).unwrap();
-        handle.vote(2, Front { time, shown: Bytes::new() }.before(&message).unwrap()).await
+        handle.vote(2, MessageHeader { time, shown: Bytes::new() }.before(&message).unwrap()).await
     };
     let elected = elect(Vote::new_committed(10, 2), 1).await;
     assert_eq!(refused(elected), Violation::AlreadyElected { term: 10, found: 2 });
@@ -137,7 +137,7 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
     let install = async |last: LogId, members: Membership| {
         let last_membership = StoredMembership::new(Some(first), members);
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership, ..SnapshotMeta::default() };
-        let head = Install { vote: Vote::new_committed(10, 2), meta, shown: granted([1, 2, 3], 2, 10) };
+        let head = InstallRequest { vote: Vote::new_committed(10, 2), meta, shown: granted([1, 2, 3], 2, 10) };
         let parts = [message::encode(&head).unwrap(), packed(&[b"numbereda page"]).into()];
         let parts = stream::iter(parts.map(Ok::<_, Infallible>));
         timeout(WAIT, handle.install_snapshot(2, parts)).await.expect("no answer to a snapshot")
@@ -148,9 +148,9 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
     assert!(matches!(refused(install(id(11, 1), right).await), Violation::WrongTerm { index: 1, .. }));
 
     // Who does not vote for a candidate, here for one that lacks the entry, grants it nothing.
-    let behind = message::encode(&Elect { vote: Vote::new(10, 2), last_log_id: None }).unwrap();
-    let (front, answer) = Front::split(handle.vote(2, in_front(&behind)).await.unwrap()).unwrap();
-    let answer: Elected = message::decode(answer).unwrap();
+    let behind = message::encode(&ElectionRequest { vote: Vote::new(10, 2), last_log_id: None }).unwrap();
+    let (front, answer) = MessageHeader::split(handle.vote(2, in_front(&behind)).await.unwrap()).unwrap();
+    let answer: ElectionResponse = message::decode(answer).unwrap();
     assert!(!answer.vote_granted && front.shown.is_empty());
 
     // None of it has changed anything.
@@ -177,8 +177,8 @@ async fn a_damaged_snapshot_stops_nobody() {
     let last_log_id = Some(LogId { leader_id, index: 1000 });
     let last_membership = StoredMembership::new(last_log_id, membership(members(2)));
     let meta = SnapshotMeta { last_log_id, last_membership, ..SnapshotMeta::default() };
-    let head = Install { vote: Vote::new_committed(9, 2), meta, shown: granted([1, 2], 2, 9) };
-    let ungranted = Install { shown: granted([2], 2, 9), ..head.clone() };
+    let head = InstallRequest { vote: Vote::new_committed(9, 2), meta, shown: granted([1, 2], 2, 9) };
+    let ungranted = InstallRequest { shown: granted([2], 2, 9), ..head.clone() };
     let head = message::encode(&head).unwrap();
     let whole = packed(&[b"a page of lies"]);
     let mut damaged = whole.clone();
@@ -228,7 +228,7 @@ fn head(leader: u64, term: u64) -> Result<Bytes, Infallible> {
     let last_membership = StoredMembership::new(last_log_id, membership(members(4)));
     let meta = SnapshotMeta { last_log_id, last_membership, ..SnapshotMeta::default() };
     let shown = granted([1, 2, 3], leader, term);
-    Ok(message::encode(&Install { vote: Vote::new_committed(term, leader), meta, shown }).unwrap())
+    Ok(message::encode(&InstallRequest { vote: Vote::new_committed(term, leader), meta, shown }).unwrap())
 }
 
 /// What this leader of four sends behind this entry.
@@ -240,7 +240,7 @@ fn append(
     committed: Option<LogId>,
 ) -> Bytes {
     let vote = Vote::new_committed(term, leader);
-    let append = Append { vote, prev_log_id: before, entries, leader_commit: committed };
+    let append = AppendRequest { vote, prev_log_id: before, entries, leader_commit: committed };
     shown_in_front(granted([1, 2, 3], leader, term), &message::encode(&append).unwrap())
 }
 
@@ -298,7 +298,7 @@ async fn a_snapshot_without_an_end_keeps_no_later_leaders_out() {
     };
     // Sooner than a part that does not come would end it.
     let (answer, ()) = timeout(WAIT / 3, async { tokio::join!(taken, next) }).await.expect("it goes on");
-    assert_eq!(message::decode::<Installed>(answer.unwrap()).unwrap().vote, vote);
+    assert_eq!(message::decode::<InstallResponse>(answer.unwrap()).unwrap().vote, vote);
     let refused = handle.install_snapshot(3, stream::iter([head(3, 10)])).await.unwrap_err();
     assert!(matches!(problem(&refused), Some(SnapshotError::Malformed(_))), "{refused}");
     server.stop(&hub).await;
@@ -437,7 +437,7 @@ async fn breaking(breaks: Store) -> (tempfile::TempDir, Handle, Arc<AtomicBool>)
         Writer::start_with(Disk(db.clone(), write), which, |_| {}).unwrap().0
     };
     let book = Book::new(ledger.clone(), writer(&ledger, Store::Ledger));
-    let log = LogStore::open(log.clone(), writer(&log, Store::Log), fixed_clock(1), Keep::default()).unwrap();
+    let log = LogStore::open(log.clone(), writer(&log, Store::Log), fixed_clock(1), LogRetention::default()).unwrap();
     let wire = Wire { from: 1, hub: Arc::default() };
     let handle = start(options(1), electorate(1, 1), log, Arc::new(book), wire).await.unwrap();
     handle.initialize(members(1)).await.unwrap();

@@ -10,14 +10,14 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 
-use super::double::{Server, fixed_clock, in_front, member, shown_in_front, works};
+use super::mocks::{Server, fixed_clock, in_front, member, shown_in_front, works};
 use crate::consensus::Refusal;
 use crate::consensus::codec::tests::entries;
 use crate::consensus::codec::{self, Encode};
-use crate::consensus::grants::Held;
-use crate::consensus::grants::tests::granted;
+use crate::consensus::vote_grants::TermGrants;
+use crate::consensus::vote_grants::tests::granted;
 use crate::consensus::guard::{self, Violation};
-use crate::consensus::message::{self, Append, Appended, Elect, Elected, Front, Install, Installed};
+use crate::consensus::message::{self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, InstallRequest, InstallResponse};
 use crate::consensus::snapshot;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
@@ -35,7 +35,7 @@ fn membership() -> Membership {
     )
 }
 
-fn append() -> Append {
+fn append() -> AppendRequest {
     let payloads = [
         EntryPayload::Blank,
         EntryPayload::Normal(Proposal(Bytes::from_static(b"an entry"))),
@@ -43,7 +43,7 @@ fn append() -> Append {
     ];
     let entries =
         payloads.into_iter().zip(5..).map(|(payload, index)| Entry { log_id: log_id(index), payload });
-    Append {
+    AppendRequest {
         vote: Vote::new_committed(3, 2),
         prev_log_id: Some(log_id(4)),
         entries: entries.collect(),
@@ -51,13 +51,13 @@ fn append() -> Append {
     }
 }
 
-fn install() -> Install {
+fn install() -> InstallRequest {
     let meta = SnapshotMeta {
         last_log_id: Some(log_id(9)),
         last_membership: StoredMembership::new(Some(log_id(4)), membership()),
         snapshot_id: "9-1".to_owned(),
     };
-    Install { vote: Vote::new_committed(3, 2), meta, shown: granted([1, 2], 2, 3) }
+    InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: granted([1, 2], 2, 3) }
 }
 
 fn value<T: Encode>(name: &'static str, seed: &T) -> Target {
@@ -79,10 +79,10 @@ fn what_raft_reads_from_peers_and_from_disk() {
     let install = install();
     let stored = install.meta.last_membership.clone();
     let front = |bytes: &[u8]| -> Result<Vec<u8>, codec::Error> {
-        let (front, rest) = Front::split(bytes.to_vec().into())?;
+        let (front, rest) = MessageHeader::split(bytes.to_vec().into())?;
         Ok(front.before(&rest)?.to_vec())
     };
-    let elect = Elect { vote: Vote::new(4, 2), last_log_id: Some(log_id(9)) };
+    let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(9)) };
     run(vec![
         value("raft-entry", &append().entries[2]).seed(append().entries[1].encode().unwrap()),
         value("raft-vote", &Vote::new(7, 1)),
@@ -90,14 +90,14 @@ fn what_raft_reads_from_peers_and_from_disk() {
         value("raft-membership", &stored),
         // An entry in memory is three times as large as the smallest on the wire.
         sent("raft-append", &append()).memory(12, 256 << 10),
-        sent("raft-appended", &Appended::PartialSuccess(Some(log_id(5)))),
+        sent("raft-appended", &AppendResponse::PartialSuccess(Some(log_id(5)))),
         sent("raft-elect", &elect),
-        sent("raft-elected", &Elected { vote: Vote::new(4, 1), vote_granted: true, last_log_id: None }),
+        sent("raft-elected", &ElectionResponse { vote: Vote::new(4, 1), vote_granted: true, last_log_id: None }),
         sent("raft-install", &install),
-        sent("raft-installed", &Installed::new(Vote::new(4, 1))),
+        sent("raft-installed", &InstallResponse::new(Vote::new(4, 1))),
         Target::one_encoding("raft-front", front)
             .seed(shown_in_front(granted([1], 2, 3), &Bytes::from_static(b"message"))),
-        value("raft-grants", &Held { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() }),
+        value("raft-grants", &TermGrants { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() }),
     ]);
 }
 
@@ -139,7 +139,7 @@ fn what_the_guard_lets_through() {
         "the membership",
     ];
     let append = |bytes: &[u8]| -> Result<(), String> {
-        let read: Append = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
+        let read: AppendRequest = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
         guard::check_append(2, &read).map_err(|error| error.to_string())?;
         // What openraft goes on from.
         let numbers = [read.prev_log_id, read.leader_commit].into_iter().flatten();
@@ -150,13 +150,13 @@ fn what_the_guard_lets_through() {
         Ok(())
     };
     let elect = |bytes: &[u8]| -> Result<(), String> {
-        let read: Elect = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
+        let read: ElectionRequest = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
         guard::check_vote(2, &read).map_err(|error| error.to_string())?;
         assert!(read.vote.leader_id.term < u64::MAX);
         Ok(())
     };
     let install = |bytes: &[u8]| -> Result<(), String> {
-        let read: Install = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
+        let read: InstallRequest = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
         guard::check_install(2, &read).map_err(|error| error.to_string())?;
         let members = read.meta.last_membership.log_id();
         for id in read.meta.last_log_id.into_iter().chain(*members) {
@@ -164,7 +164,7 @@ fn what_the_guard_lets_through() {
         }
         Ok(())
     };
-    let asked = Elect { vote: Vote::new(4, 2), last_log_id: Some(log_id(9)) };
+    let asked = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(9)) };
     run(vec![
         Target::new("guarded-append", append)
             .seed(message::encode(&self::append()).unwrap())
@@ -178,7 +178,7 @@ fn what_the_guard_lets_through() {
 }
 
 /// Entries that pass the guard, with anything in them, as the leader of a term that is new here.
-fn false_leaders_story(runner: &mut TestRunner, term: u64) -> Append {
+fn false_leaders_story(runner: &mut TestRunner, term: u64) -> AppendRequest {
     let entries = proptest::collection::vec(entries(), 1..6).new_tree(runner).unwrap().current();
     let id = |index| LogId::new(CommittedLeaderId::new(term, 2), index);
     let names_members = |entry: &Entry| matches!(entry.payload, EntryPayload::Membership(_));
@@ -187,7 +187,7 @@ fn false_leaders_story(runner: &mut TestRunner, term: u64) -> Append {
     let entries: Vec<Entry> =
         entries.zip(0..).map(|(entry, index)| Entry { log_id: id(index), ..entry }).collect();
     let last = entries.last().map(|entry| entry.log_id);
-    Append { vote: Vote::new_committed(term, 2), prev_log_id: None, entries, leader_commit: last }
+    AppendRequest { vote: Vote::new_committed(term, 2), prev_log_id: None, entries, leader_commit: last }
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn a_false_leader_does_not_stop_raft() {
         }
         for (term, index) in [(u64::MAX, 1), (3, u64::MAX), (u64::MAX, u64::MAX)] {
             let id = LogId::new(CommittedLeaderId::new(3, 2), index);
-            let beat = Append {
+            let beat = AppendRequest {
                 vote: Vote::new_committed(term, 2),
                 prev_log_id: Some(id),
                 entries: Vec::new(),
@@ -223,7 +223,7 @@ async fn a_false_leader_does_not_stop_raft() {
             };
             let timed = |bytes| in_front(&bytes);
             handle.append_entries(2, timed(message::encode(&beat).unwrap())).await.unwrap_err();
-            let elect = Elect { vote: Vote::new(term, 2), last_log_id: Some(id) };
+            let elect = ElectionRequest { vote: Vote::new(term, 2), last_log_id: Some(id) };
             handle.vote(2, timed(message::encode(&elect).unwrap())).await.unwrap_err();
             assert!(works(handle).await, "case {case}, term {term}, index {index}");
         }

@@ -12,8 +12,8 @@ use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader as _};
 use rand::Rng as _;
 
-use super::double::{Disk, fixed_clock, open};
-use crate::consensus::Keep;
+use super::mocks::{Disk, fixed_clock, open};
+use crate::consensus::LogRetention;
 use crate::consensus::log_store::LogStore;
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::store::{Store, Writer};
@@ -37,7 +37,7 @@ async fn log(folder: &Path) -> LogStore {
         Ok(())
     });
     let (writer, _) = Writer::start_with(slow, Store::Log, |_| {}).unwrap();
-    LogStore::open(db, writer, fixed_clock(1), Keep::default()).unwrap()
+    LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap()
 }
 
 async fn state(log: &mut LogStore) -> (Option<u64>, u64) {

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader as _};
 
-use super::double::{self, Disk, Noted, fixed_clock, note, open};
-use crate::consensus::Keep;
-use crate::consensus::grants::Held;
+use super::mocks::{self, Disk, Noted, fixed_clock, note, open};
+use crate::consensus::LogRetention;
+use crate::consensus::vote_grants::TermGrants;
 use crate::consensus::log_store::{Error, LogStore};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
-use crate::store::{Column, Database, Durability, Handle, Ops, Store, Writer};
+use crate::store::{Column, Database, Durability, Handle, WriteOps, Store, Writer};
 use crate::testing::until;
 
 const ENTRIES: Column = Column::new("entries");
@@ -29,10 +29,10 @@ async fn database(folder: &tempfile::TempDir) -> (Database, Handle) {
 async fn an_entry_keeps_the_time_at_which_it_was_first_seen() {
     let folder = tempfile::tempdir().unwrap();
     let (db, writer) = database(&folder).await;
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1000), Keep::default()).unwrap();
+    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1000), LogRetention::default()).unwrap();
     log.blocking_append([entry(1, 0, 1), entry(1, 1, 1)]).await.unwrap();
     // The clock goes on, this node restarts, another leader rewrites the second entry.
-    let mut log = LogStore::open(db, writer, fixed_clock(2000), Keep::default()).unwrap();
+    let mut log = LogStore::open(db, writer, fixed_clock(2000), LogRetention::default()).unwrap();
     let seen = |log: &LogStore, index| log.first_seen(index).unwrap().map(|time| time.millis());
     assert_eq!((seen(&log, 0), seen(&log, 1), seen(&log, 2)), (Some(1000), Some(1000), None));
     log.truncate(LogId::new(CommittedLeaderId::new(1, 1), 1)).await.unwrap();
@@ -44,7 +44,7 @@ async fn an_entry_keeps_the_time_at_which_it_was_first_seen() {
 #[tokio::test]
 async fn large_entries_are_read_one_by_one_and_small_ones_together() {
     let folder = tempfile::tempdir().unwrap();
-    let mut log = double::log(folder.path(), fixed_clock(1)).await;
+    let mut log = mocks::log(folder.path(), fixed_clock(1)).await;
     log.blocking_append([entry(1, 0, 2 << 20), entry(1, 1, 2 << 20), entry(1, 2, 10), entry(1, 3, 10)])
         .await
         .unwrap();
@@ -57,20 +57,20 @@ async fn large_entries_are_read_one_by_one_and_small_ones_together() {
 #[tokio::test]
 async fn the_space_of_purged_entries_is_given_back_and_the_next_one_stays() {
     let folder = tempfile::tempdir().unwrap();
-    let mut log = double::log(folder.path(), fixed_clock(1)).await;
+    let mut log = mocks::log(folder.path(), fixed_clock(1)).await;
     log.blocking_append((0..10).map(|index| entry(1, index, 1))).await.unwrap();
     // From here on there is one file, which ends with the last entry.
     log.purge(LogId::new(CommittedLeaderId::new(1, 1), 0)).await.unwrap();
-    log.give_back(0);
+    log.reclaim_space(0);
     log.purge(LogId::new(CommittedLeaderId::new(1, 1), 8)).await.unwrap();
-    log.give_back(8);
+    log.reclaim_space(8);
     assert_eq!(log.try_get_log_entries(0..).await.unwrap().len(), 1);
 }
 
 /// A log with the entries 1 to 10.
 async fn with_ten() -> (tempfile::TempDir, LogStore) {
     let folder = tempfile::tempdir().unwrap();
-    let mut log = double::log(folder.path(), fixed_clock(1)).await;
+    let mut log = mocks::log(folder.path(), fixed_clock(1)).await;
     log.blocking_append((1..=10).map(|index| entry(1, index, 1))).await.unwrap();
     (folder, log)
 }
@@ -105,10 +105,10 @@ async fn a_snapshot_that_was_not_installed_makes_nobody_forget_what_it_has() {
 async fn a_damaged_or_missing_entry_is_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let (db, writer) = database(&folder).await;
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), Keep::default()).unwrap();
+    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
     log.blocking_append((0..5).map(|index| entry(1, index, 1))).await.unwrap();
-    let change = async |fill: &dyn Fn(&mut Ops)| {
-        let mut ops = Ops::new();
+    let change = async |fill: &dyn Fn(&mut WriteOps)| {
+        let mut ops = WriteOps::new();
         fill(&mut ops);
         writer.write(ops, Durability::Buffered).await.unwrap();
     };
@@ -136,14 +136,14 @@ async fn a_damaged_or_missing_entry_is_an_error() {
 async fn the_id_of_an_entry_is_told_by_its_front() {
     let folder = tempfile::tempdir().unwrap();
     let (db, writer) = database(&folder).await;
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), Keep::default()).unwrap();
+    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
     log.blocking_append([entry(1, 0, 1), entry(2, 1, 4 << 20)]).await.unwrap();
     let id = |term, index| Some(entry(term, index, 0).log_id);
     assert_eq!([0, 1, 2].map(|index| log.id(index).unwrap()), [id(1, 0), id(2, 1), None]);
 
     let front = db.get_front(ENTRIES, 1_u64.to_be_bytes(), 32).unwrap().unwrap();
     assert_eq!(front.len(), 32);
-    let mut ops = Ops::new();
+    let mut ops = WriteOps::new();
     ops.put(ENTRIES, 0_u64.to_be_bytes(), front.clone());
     ops.put(ENTRIES, 1_u64.to_be_bytes(), front[..31].to_vec());
     writer.write(ops, Durability::Buffered).await.unwrap();
@@ -158,18 +158,18 @@ async fn all_that_is_written_is_synced() {
     let noted = Noted::default();
     let disk = Disk(db.clone(), note(&noted));
     let (writer, _) = Writer::start_with(disk, Store::Log, |_| {}).unwrap();
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), Keep::default()).unwrap();
+    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
     let last = LogId::new(CommittedLeaderId::new(1, 1), 1);
     log.blocking_append([entry(1, 0, 1), entry(1, 1, 1)]).await.unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.truncate(last).await.unwrap();
-    log.put_grants(&Held::default()).await.unwrap();
+    log.put_grants(&TermGrants::default()).await.unwrap();
     // An election waits for no disk, but they are written.
     until("what is written", || noted.lock().len() >= 4).await;
     log.save_committed(Some(last)).await.unwrap();
     assert_eq!(*noted.lock(), [Durability::Synced; 4], "what is committed waits for the next entry");
     log.blocking_append([entry(1, 1, 1)]).await.unwrap();
     assert_eq!(*noted.lock(), [Durability::Synced; 5]);
-    let mut log = LogStore::open(db, writer, fixed_clock(1), Keep::default()).unwrap();
+    let mut log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
     assert_eq!(log.read_committed().await.unwrap(), Some(last));
 }

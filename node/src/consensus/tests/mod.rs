@@ -1,19 +1,19 @@
 //! Tests of the whole room: openraft's own storage suite, kills, and clusters in one process.
 
-mod answers;
-mod back;
+mod forged_responses;
+mod truncation;
 mod ceremony;
 mod cluster;
-mod confirmed;
-pub(super) mod double;
+mod lost_entries;
+pub(super) mod mocks;
 mod elections;
-mod era;
+mod log_reset;
 mod faults;
 mod hostile;
 mod kill;
-mod liars;
+mod byzantine;
 mod log;
 mod purge;
 mod suite;
 mod transfer;
-mod unfinished;
+mod resumed_snapshots;

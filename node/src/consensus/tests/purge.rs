@@ -12,16 +12,16 @@ use rand::RngCore as _;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::double::{
+use super::mocks::{
     Far, Hub, Server, WAIT, fixed_clock, in_front, may_call, members, options, propose, settle,
 };
-use crate::consensus::message::{self, Elect};
-use crate::consensus::purge::{self, Needed};
+use crate::consensus::message::{self, ElectionRequest};
+use crate::consensus::purge::{self, LogReaders};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::{Handle, Keep, Refusal};
+use crate::consensus::{Handle, LogRetention, Refusal};
 use crate::testing::until;
 
-const LITTLE: Keep = Keep { bytes: 64 << 10, time: Duration::from_secs(3600) };
+const LITTLE: LogRetention = LogRetention { bytes: 64 << 10, time: Duration::from_secs(3600) };
 
 /// From where on the log is needed.
 struct From(Mutex<u64>);
@@ -35,7 +35,7 @@ impl From {
     }
 }
 
-impl Needed for From {
+impl LogReaders for From {
     fn needed(&self) -> Result<u64, String> {
         Ok(*self.0.lock())
     }
@@ -44,7 +44,7 @@ impl Needed for From {
 /// Purges this node's log, as long as what is returned lives.
 fn purging(handle: &Handle, needed: &Arc<From>) -> watch::Sender<bool> {
     let (stop, stopped) = watch::channel(false);
-    let needed = Arc::clone(needed) as Arc<dyn Needed>;
+    let needed = Arc::clone(needed) as Arc<dyn LogReaders>;
     tokio::spawn(purge::Service::new(purge::Options { consensus: handle.clone(), needed }).run(stopped));
     stop
 }
@@ -99,8 +99,8 @@ async fn old_entries_are_purged_whatever_their_size() {
         let now = Arc::clone(&now);
         Arc::new(move || fairpost_proto::ids::Timestamp::from_millis(*now.lock()).unwrap())
     };
-    let keep = Keep { bytes: 0, time: Duration::from_secs(60) };
-    let server = Server::keeping(folder.path(), 1, &hub, clock, Keep { bytes: 1 << 30, ..keep }).await;
+    let keep = LogRetention { bytes: 0, time: Duration::from_secs(60) };
+    let server = Server::keeping(folder.path(), 1, &hub, clock, LogRetention { bytes: 1 << 30, ..keep }).await;
     server.handle.initialize(members(1)).await.unwrap();
     propose(&[&server], Bytes::from_static(b"old")).await;
     let _purging = purging(&server.handle, &From::new(From::NOTHING));
@@ -113,7 +113,7 @@ async fn old_entries_are_purged_whatever_their_size() {
 async fn a_node_that_lost_its_ledger_behind_the_log_takes_no_part_until_it_is_back() {
     let (folder, hub) = (tempfile::tempdir().unwrap(), Arc::new(Hub::of(3)));
     let path = |id: u64| folder.path().join(id.to_string());
-    let keep = Keep { bytes: 0, ..LITTLE };
+    let keep = LogRetention { bytes: 0, ..LITTLE };
     let start = async |id: u64| Server::keeping(&path(id), id, &hub, fixed_clock(1), keep).await;
     let mut servers = Vec::new();
     for id in 1..=3 {
@@ -137,13 +137,13 @@ async fn a_node_that_lost_its_ledger_behind_the_log_takes_no_part_until_it_is_ba
     let lost = servers.remove(leader);
     let (id, pages) = (lost.handle.id(), lost.book.pages());
     lost.stop(&hub).await;
-    super::double::lose_ledger(&path(id)).await;
+    super::mocks::lose_ledger(&path(id)).await;
     hub.faults.lock().cut.insert(id);
     for _ in 0..2 {
         let lost = start(id).await;
         assert!(lost.handle.recovering().is_some());
         assert!(lost.book.pages().is_empty() && !lost.handle.is_leader());
-        let elect = Elect {
+        let elect = ElectionRequest {
             vote: Vote::new(1000, 9),
             last_log_id: Some(LogId { leader_id: CommittedLeaderId::new(999, 9), index: 1000 }),
         };
@@ -178,7 +178,7 @@ async fn what_comes_while_a_snapshot_is_sent_stays_until_its_receiver_has_it() {
     let (folder, hub) = (tempfile::tempdir().unwrap(), Arc::new(Hub::of(3)));
     let start = async |id: u64| {
         let path = folder.path().join(id.to_string());
-        Server::keeping(&path, id, &hub, fixed_clock(1), Keep { bytes: 16 << 10, ..LITTLE }).await
+        Server::keeping(&path, id, &hub, fixed_clock(1), LogRetention { bytes: 16 << 10, ..LITTLE }).await
     };
     let servers = [start(1).await, start(2).await];
     for server in &servers {

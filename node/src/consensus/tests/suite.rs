@@ -3,7 +3,7 @@
 use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::double::{Book, book, fixed_clock, log};
+use super::mocks::{Book, book, fixed_clock, log};
 use crate::consensus::log_store::LogStore;
 use crate::consensus::state_machine::StateMachine;
 use crate::consensus::types::{StorageError, TypeConfig};

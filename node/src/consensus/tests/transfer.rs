@@ -6,11 +6,11 @@ use bytes::Bytes;
 use openraft::CommittedLeaderId;
 
 use super::cluster::Cluster;
-use super::double::{Hub, shown_in_front};
-use crate::consensus::grants::{self, Grants};
-use crate::consensus::message::{self, Elect, Elected, Front};
+use super::mocks::{Hub, shown_in_front};
+use crate::consensus::vote_grants::{self, VoteGrants};
+use crate::consensus::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::{Declined, Handle};
+use crate::consensus::{TransferDeclined, Handle};
 use crate::testing::until;
 
 const REST: Duration = Duration::from_secs(600);
@@ -24,7 +24,7 @@ async fn led(size: u64) -> (Cluster, u64, u64) {
     (cluster, leader, term)
 }
 
-fn grants(cluster: &Cluster, id: u64) -> &Grants {
+fn grants(cluster: &Cluster, id: u64) -> &VoteGrants {
     &cluster.handle(id).inner().grants
 }
 
@@ -37,7 +37,7 @@ async fn a_leader_hands_over_to_whom_is_named() {
         // One election, and the first call for it.
         assert_eq!(cluster.handle(to).term(), term + 1);
         cluster.agree_on(&format!("under {to}")).await;
-        cluster.handle(leader).rest_no_more();
+        cluster.handle(leader).allow_leadership();
         (leader, term) = (to, term + 1);
     }
     cluster.stop().await;
@@ -64,9 +64,9 @@ async fn an_unfit_successor_changes_no_leader() {
     cluster.hub.faults.lock().old.insert(others[1]);
     for other in &others[..2] {
         let declined = cluster.handle(leader).step_down(REST, Some(*other)).await;
-        assert!(matches!(declined, Err(Declined::By(_))), "{declined:?}");
+        assert!(matches!(declined, Err(TransferDeclined::By(_))), "{declined:?}");
     }
-    assert_eq!(cluster.handle(others[2]).step_down(REST, None).await, Err(Declined::NotLeader));
+    assert_eq!(cluster.handle(others[2]).step_down(REST, None).await, Err(TransferDeclined::NotLeader));
     cluster.propose("still").await;
     assert!(cluster.handle(leader).is_leader() && cluster.handle(leader).unfit().is_none());
     assert_eq!(cluster.handle(leader).term(), term);
@@ -90,11 +90,11 @@ async fn earlier_versions_elect_another_leader() {
 /// What a follower says to a call of this candidate that shows a transfer.
 async fn calls(node: &Handle, candidate: u64, term: u64, transfer: &Bytes) -> bool {
     let last = LogId::new(CommittedLeaderId::new(term - 1, 1), 1_000_000);
-    let elect = Elect { vote: Vote::new(term, candidate), last_log_id: Some(last) };
-    let shown = [&grants::NONE[..], transfer].concat().into();
+    let elect = ElectionRequest { vote: Vote::new(term, candidate), last_log_id: Some(last) };
+    let shown = [&vote_grants::NONE[..], transfer].concat().into();
     let call = shown_in_front(shown, &message::encode(&elect).unwrap());
     let Ok(answer) = node.vote(candidate, call).await else { return false };
-    message::decode::<Elected>(Front::split(answer).unwrap().1).unwrap().vote_granted
+    message::decode::<ElectionResponse>(MessageHeader::split(answer).unwrap().1).unwrap().vote_granted
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

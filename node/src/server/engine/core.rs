@@ -14,41 +14,41 @@ use super::{Setting, Tasks};
 use crate::api::raft::{RaftTransport, connections};
 use crate::ceremony::Paths;
 use crate::consensus::{self, Electorate, purge, sequencer};
-use crate::contact::Contact;
-use crate::contact::leader_probes::{self, Trials};
-use crate::contact::progress::Timers;
-use crate::epochs::closing::Inheritance;
-use crate::epochs::known::{Begun, Files};
-use crate::epochs::member;
+use crate::contact::RequestCoordinator;
+use crate::contact::leader_probes::{self, LeaderProbes};
+use crate::contact::progress_timers::Timers;
+use crate::epochs::state_transfer::StateImporter;
+use crate::epochs::epoch_files::{ConfirmedView, Files};
+use crate::epochs::change_driver;
 use crate::host::clock;
-use crate::keys::{Held, KeySource};
-use crate::ledger::Stage;
+use crate::keys::{ShareAvailability, KeySource};
+use crate::ledger::HandoverStage;
 use crate::machine::{self, LedgerMachine};
 use crate::members::{MemberClients, Members};
-use crate::recovery::fork::heads::Heads;
-use crate::recovery::healing::Waiting;
-use crate::recovery::{era, fork, healing, retention};
+use crate::recovery::fork::equivocation::EntryHeaders;
+use crate::recovery::log_reset::PendingCommands;
+use crate::recovery::{apply_log_reset, fork, log_reset, retention};
 use crate::server::Error;
 use crate::server::options::raft_options;
-use crate::server::seen::Unvoted;
-use crate::store::Takes;
-use crate::witness::collect::Collector;
+use crate::server::raft_log_access::WitnessLogReader;
+use crate::store::WriteMode;
+use crate::witness::collect_shares::Collector;
 use crate::witness::records::SigningState;
-use crate::witness::{self, Signs, blame, combine, copies, rounds};
+use crate::witness::{self, ForkSignals, blame, combine_shares, token_replication, rounds};
 
 /// How many entries without a certificate the witness keeps in memory: a few kilobytes each.
 const INCOMPLETE: usize = 4096;
 
 pub(super) struct Core {
-    pub(super) contact: Contact,
+    pub(super) contact: RequestCoordinator,
     pub(super) log: consensus::LogStore,
-    pub(super) copies: copies::Handle,
-    pub(super) heads: Heads,
-    pub(super) healing: healing::Handle,
+    pub(super) copies: token_replication::Handle,
+    pub(super) heads: EntryHeaders,
+    pub(super) healing: log_reset::Handle,
     /// How this epoch has begun, and the next one, as far as they have.
-    pub(super) begun: Option<Begun>,
-    pub(super) next: Option<Begun>,
-    pub(super) inheritance: Option<Arc<Inheritance>>,
+    pub(super) begun: Option<ConfirmedView>,
+    pub(super) next: Option<ConfirmedView>,
+    pub(super) inheritance: Option<Arc<StateImporter>>,
     pub(super) has_share: bool,
 }
 
@@ -67,7 +67,7 @@ pub(super) async fn start(
 ) -> Result<Core, Error> {
     let Setting { host, trust, index, disks, signals, .. } = *setting;
     let (view, ledger, identity) = (Arc::new(trust.view().clone()), &disks.ledger, &host.succession.identity);
-    let has_share = share.held() != Held::Nothing;
+    let has_share = share.held() != ShareAvailability::Nothing;
     let (begun, next) = restore_tenure(setting)?;
     let Stores { log, witness: witness_store, signing, era } =
         Box::pin(recover(setting, share.as_mut())).await?;
@@ -78,9 +78,9 @@ pub(super) async fn start(
     let peers = MemberClients::start(&view, index, &host.credentials)?;
     let members = Arc::clone(&peers) as Arc<dyn Members>;
     let machine = LedgerMachine::new(Arc::clone(&view), ledger.clone(), Arc::clone(&members));
-    let machine = machine.ending(machine::Ends::new(witness_store.clone(), log.clone()));
-    let machine = machine.agreeing(era.as_ref().map(era::agreed).transpose().map_err(era::Error::from)?);
-    let strange = machine.strange();
+    let machine = machine.ending(machine::SnapshotBoundary::new(witness_store.clone(), log.clone()));
+    let machine = machine.agreeing(era.as_ref().map(apply_log_reset::agreed).transpose().map_err(apply_log_reset::Error::from)?);
+    let strange = machine.highest_conflict();
     let raft = Box::pin(start_raft(setting, &log, machine, &peers)).await?;
 
     let options = witness::actor::Options {
@@ -92,7 +92,7 @@ pub(super) async fn start(
         log: Arc::new(log.clone()),
         members: Arc::clone(&members),
         blame,
-        signs: Signs::new(raft.watch_contradicted(), strange),
+        signs: ForkSignals::new(raft.watch_contradicted(), strange),
         back: signals.truncates.clone(),
         clock: clock::now,
         incomplete: INCOMPLETE,
@@ -100,7 +100,7 @@ pub(super) async fn start(
     let (witnessing, witness) = witness::actor::Actor::new(options, witness_store.clone(), signing);
     let inheritance = open_inheritance(setting, begun.as_ref(), (witness.clone(), witness_store.clone()))?;
     let blame = witness.blame().clone();
-    raft.tell_of_two(Arc::new(move |both| blame.entries(both)));
+    raft.on_equivocation(Arc::new(move |both| blame.entries(both)));
     peers.answer_to(witness.clone());
     witness::actor::announce(&witness);
     tasks.spawn_vital("the signing task (witness) failed", witnessing.run(tasks.halted()));
@@ -108,14 +108,14 @@ pub(super) async fn start(
     tasks.spawn(watch_convicted(witness.blame().watch_convicted(), raft.clone()));
     let (contact, copies) = start_contact(setting, &view, (raft.clone(), peers, witness.clone()), tasks);
 
-    let needed = Arc::new(Unvoted { witness: witness.clone(), ledger: ledger.clone() });
+    let needed = Arc::new(WitnessLogReader { witness: witness.clone(), ledger: ledger.clone() });
     tasks.spawn(purge::Service::new(purge::Options { consensus: raft.clone(), needed }).run(tasks.halted()));
     let retaining =
         retention::Service::new(ledger.clone(), witness_store.clone(), view.parameters().retention);
     tasks.spawn(retaining.run(tasks.halted()));
-    let handing_in = fork::hand_in(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
+    let handing_in = fork::resubmit(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
     tasks.spawn_vital("failed to resubmit the requests from a truncated fork", handing_in);
-    let heads = Heads {
+    let heads = EntryHeaders {
         view: Arc::clone(&view),
         ledger: ledger.clone(),
         log: log.clone(),
@@ -123,7 +123,7 @@ pub(super) async fn start(
     };
     tasks.spawn(heads.clone().show(index, Arc::clone(&members)));
     let space = disks.space.clone();
-    let healing = healing::Handle::new(healing::Options {
+    let healing = log_reset::Handle::new(log_reset::Options {
         view,
         index,
         identity: Arc::clone(identity),
@@ -133,7 +133,7 @@ pub(super) async fn start(
         consensus: raft,
         members,
         waiting: contact.waiting.clone(),
-        has_room: Box::new(move || space.takes() == Takes::All),
+        has_room: Box::new(move || space.takes() == WriteMode::All),
         beginning: era,
         begins: signals.begins_era.clone(),
     });
@@ -142,16 +142,16 @@ pub(super) async fn start(
 }
 
 /// Tells the ledger which exchanges are this epoch's. Returns how this epoch and the next have begun.
-fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<Begun>, Option<Begun>), Error> {
+fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<ConfirmedView>, Option<ConfirmedView>), Error> {
     let (files, trust, tenure) =
         (Files::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
     let (own, next) = (files.own()?, files.next()?);
-    member::end_epoch(tenure, files.successor(trust)?.as_ref(), next.as_ref());
+    change_driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next.as_ref());
     if files.is_frozen() {
-        tenure.reach(Stage::Frozen);
+        tenure.reach(HandoverStage::Frozen);
     }
     if let Some(claims) = files.claims()? {
-        tenure.reach(Stage::Closed(Arc::new(claims)));
+        tenure.reach(HandoverStage::Closed(Arc::new(claims)));
     }
     if let Some(own) = &own {
         let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
@@ -169,14 +169,14 @@ fn restore_tenure(setting: &Setting<'_>) -> Result<(Option<Begun>, Option<Begun>
 /// Has the ledger go by the closings of the epoch before, if that hands over so.
 fn open_inheritance(
     Setting { host, trust, disks, .. }: &Setting<'_>,
-    begun: Option<&Begun>,
+    begun: Option<&ConfirmedView>,
     witness: (witness::Handle, witness::store::Store),
-) -> Result<Option<Arc<Inheritance>>, Error> {
+) -> Result<Option<Arc<StateImporter>>, Error> {
     let Some(begun) = begun.filter(|begun| begun.has_closings()) else { return Ok(None) };
     let member = (chain::key_id(&host.succession.identity.verifying_key()), &host.credentials);
-    let inheritance = Inheritance::open((trust, begun.from), member, witness, host.history.clone())?;
+    let inheritance = StateImporter::open((trust, begun.from), member, witness, host.history.clone())?;
     if let Some(inheritance) = &inheritance {
-        disks.ledger.tenure().inherit_by(Arc::<Inheritance>::downgrade(inheritance));
+        disks.ledger.tenure().inherit_by(Arc::<StateImporter>::downgrade(inheritance));
     }
     Ok(inheritance)
 }
@@ -202,12 +202,12 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Sto
     }
     // Whatever has become of its share since.
     if witness.rolled_back()?.is_some() {
-        log.set_back();
+        log.mark_rolled_back();
     }
     let voters = Electorate::new(view, Arc::clone(identity)).members();
-    let era = era::resume(&era::Parts { view, ledger, log: &log, witness: &witness, voters }).await?;
+    let era = apply_log_reset::resume(&apply_log_reset::ResetContext { view, ledger, log: &log, witness: &witness, voters }).await?;
     if let Some(to) = fork::planned(ledger, &log, &witness).await? {
-        let entries = fork::go_back(to, view, ledger, &log, &witness).await?;
+        let entries = fork::truncate_fork(to, view, ledger, &log, &witness).await?;
         warn!(to, entries, "truncated the forked log: the other members' entries will replace the removed ones");
     }
     Ok(Stores { log, witness, signing, era })
@@ -227,7 +227,7 @@ async fn start_raft(
         .with_snapshots_over(connections(view.members(), &host.credentials)?);
     let options = raft_options(setting.index, setting.config, view.quorum(), view.parameters().skew);
     let raft = consensus::start(options, electorate, log.clone(), Arc::new(machine), transport).await?;
-    if raft.recovering().is_none() && !log.is_set_back() {
+    if raft.recovering().is_none() && !log.is_rolled_back() {
         raft.initialize(voters).await?;
     }
     Ok(raft)
@@ -239,7 +239,7 @@ fn start_contact(
     view: &Arc<View>,
     (consensus, peers, witness): (consensus::Handle, Arc<MemberClients>, witness::Handle),
     tasks: &mut Tasks,
-) -> (Contact, copies::Handle) {
+) -> (RequestCoordinator, token_replication::Handle) {
     let Setting { host, config, index, disks, .. } = *setting;
     let (ledger, members) = (&disks.ledger, Arc::clone(&peers) as Arc<dyn Members>);
     let (sequencing, sequencer) = sequencer::Service::new(sequencer::Options {
@@ -250,8 +250,8 @@ fn start_contact(
         batch: config.limits.batch,
         certified: witness.watch_certified(),
     });
-    let (combining, combiner) = combine::Service::new(Arc::clone(view));
-    let (copying, copies) = copies::Service::new(
+    let (combining, combiner) = combine_shares::Service::new(Arc::clone(view));
+    let (copying, copies) = token_replication::Service::new(
         Arc::clone(view),
         index,
         ledger.clone(),
@@ -264,7 +264,7 @@ fn start_contact(
     tasks.spawn(combining.run());
     tasks.spawn(copying.run(collector.clone(), witness.clone(), tasks.halted()));
     tasks.spawn(leader_probes::pass_on(consensus.clone(), Arc::clone(&peers)));
-    let contact = Contact {
+    let contact = RequestCoordinator {
         view: Arc::clone(view),
         ledger: ledger.clone(),
         consensus,
@@ -273,11 +273,11 @@ fn start_contact(
         witness: witness.clone(),
         collector: collector.clone(),
         rounds: stuck,
-        trials: Trials::default(),
+        trials: LeaderProbes::default(),
         timers: Timers::default(),
         drain: host.drain.clone(),
         space: disks.space.clone(),
-        waiting: Waiting::default(),
+        waiting: PendingCommands::default(),
     };
     let options = rounds::Options { witness, collector, members, lead: Arc::new(contact.clone()) };
     tasks.spawn(rounds::Service::new(options, reports).run(tasks.halted()));

@@ -18,8 +18,8 @@ use super::core::{Core, raft_group};
 use super::{Setting, Tasks};
 use crate::api::admin::AdminService;
 use crate::api::audit;
-use crate::api::auth::Gate;
-use crate::api::engines::Serving;
+use crate::api::auth::Authenticator;
+use crate::api::epoch_engines::ActiveEngine;
 use crate::api::exchange::ExchangeService;
 use crate::api::peer::PeerService;
 use crate::api::raft::RaftService;
@@ -27,22 +27,22 @@ use crate::api::tokens::TokensService;
 use crate::api::watch::Watchers;
 use crate::ceremony::Paths;
 use crate::ceremony::service::{CeremonyService, Stage};
-use crate::epochs::ending::Ending;
-use crate::epochs::hand_over::{self, HandOver};
-use crate::epochs::known::Files;
-use crate::epochs::member::Member;
-use crate::epochs::successor::Successor;
+use crate::epochs::sign_next_view::NextViewSigner;
+use crate::epochs::handover::{self, EpochHandover};
+use crate::epochs::epoch_files::Files;
+use crate::epochs::change_driver::ChangeDriver;
+use crate::epochs::next_epoch::NextEpoch;
 use crate::server::Error;
 use crate::space;
 use crate::telemetry::health::{self, Health};
-use crate::telemetry::{Acknowledgements, CountVerdicts, Own, Verdicts, vitals};
+use crate::telemetry::{Acknowledgements, CountVerdicts, LocalStatus, Verdicts, sampled_gauges};
 
 pub(super) fn start(
     setting: &Setting<'_>,
     core: Core,
     is_current: &Arc<AtomicBool>,
     tasks: &mut Tasks,
-) -> Result<(Serving, Own, Verdicts), Error> {
+) -> Result<(ActiveEngine, LocalStatus, Verdicts), Error> {
     let Setting { host, config, index, disks, signals, .. } = *setting;
     let contact = core.contact.clone();
     let member = start_member(setting, &core, tasks)?;
@@ -51,7 +51,7 @@ pub(super) fn start(
     if let Some(before) = before {
         Acknowledgements::inherit(&before.member.successor.config.data, &config.data);
     }
-    let own = Own {
+    let own = LocalStatus {
         name: config.name.clone(),
         contact: contact.clone(),
         health: Health::default(),
@@ -66,7 +66,7 @@ pub(super) fn start(
     let (reporter, manager, is_current) =
         (host.reporter.clone(), host.manager.clone(), Arc::clone(is_current));
     tasks.spawn(health::Service { own: own.clone(), reporter, manager, is_current }.run(tasks.halted()));
-    tasks.spawn(vitals::Service { index, own: own.clone() }.run(tasks.halted()));
+    tasks.spawn(sampled_gauges::Service { index, own: own.clone() }.run(tasks.halted()));
     let (counting, verdicts) = CountVerdicts::new(contact.ledger.clone());
     tasks.spawn(counting.run());
     let spacing = space::Service {
@@ -80,7 +80,7 @@ pub(super) fn start(
     };
     tasks.spawn(spacing.run(tasks.halted()));
 
-    let gate = Gate::new(&contact.view);
+    let gate = Authenticator::new(&contact.view);
     let exchange = ExchangeService::new(
         contact.clone(),
         Arc::clone(&host.admission),
@@ -88,7 +88,7 @@ pub(super) fn start(
         Arc::clone(&host.succession.identity),
         Duration::from_millis(config.limits.request_millis),
     );
-    let audit = audit::Source {
+    let audit = audit::AuditSource {
         name: config.name.clone(),
         view: Arc::clone(&contact.view),
         ledger: contact.ledger.clone(),
@@ -97,16 +97,16 @@ pub(super) fn start(
     };
     let routes = routes(setting, core, &gate, own.clone(), &tasks.halted());
     let (port, gauges) = (config.listen.port(), tasks.gauges.clone());
-    Ok((Serving { port, gate, contact, member, exchange, audit, routes, gauges }, own, verdicts))
+    Ok((ActiveEngine { port, gate, contact, member, exchange, audit, routes, gauges }, own, verdicts))
 }
 
 /// Starts this epoch's part in the changes before and after it.
-fn start_member(setting: &Setting<'_>, core: &Core, tasks: &mut Tasks) -> Result<Arc<Member>, Error> {
+fn start_member(setting: &Setting<'_>, core: &Core, tasks: &mut Tasks) -> Result<Arc<ChangeDriver>, Error> {
     let Setting { host, config, trust, index, .. } = *setting;
     let (contact, files) = (&core.contact, Files::new(&config.data));
     let newest = core.next.as_ref().map_or_else(|| Arc::clone(trust), |next| Arc::new(next.trust.clone()));
     let newest = watch::Sender::new(newest);
-    let hand_over = HandOver::new(hand_over::Options {
+    let hand_over = EpochHandover::new(handover::Options {
         index,
         trust: Arc::clone(trust),
         files: files.clone(),
@@ -123,14 +123,14 @@ fn start_member(setting: &Setting<'_>, core: &Core, tasks: &mut Tasks) -> Result
         newest: newest.subscribe(),
     });
     tasks.spawn(hand_over.clone().run(tasks.halted()));
-    let member = Arc::new(Member {
+    let member = Arc::new(ChangeDriver {
         index,
-        successor: Successor {
+        successor: NextEpoch {
             succession: Arc::clone(&host.succession),
             config: config.clone(),
             trust: Arc::clone(trust),
         },
-        ending: Ending {
+        ending: NextViewSigner {
             trust: Arc::clone(trust),
             identity: Arc::clone(&host.succession.identity),
             witness: contact.witness.clone(),
@@ -150,8 +150,8 @@ fn start_member(setting: &Setting<'_>, core: &Core, tasks: &mut Tasks) -> Result
 fn routes(
     setting: &Setting<'_>,
     core: Core,
-    gate: &Gate,
-    own: Own,
+    gate: &Authenticator,
+    own: LocalStatus,
     halted: &watch::Receiver<bool>,
 ) -> Routes {
     let Setting { host, config, trust, index, .. } = *setting;

@@ -11,14 +11,14 @@ use super::{
     Completeness, ENTRIES, EpochState, FRONTIER_EVERY, FRONTIERS, History, INDEX, KEPT, Location,
     LoggedEntry, RECORDS, key, record_key,
 };
-use crate::store::{Error, Ops};
+use crate::store::{Error, WriteOps};
 
 /// How many entries are turned into records in one write.
 const STEP: u64 = 64;
 
 /// Whether entries beyond the end of the stored log extend it.
 #[derive(Clone, Copy, Debug)]
-pub enum Append<'a> {
+pub enum AppendMode<'a> {
     /// They do. The log comes from the ledger of this member of the epoch.
     From(&'a str),
     /// Only their verdicts are kept: anybody can make up entries without end, but no tokens.
@@ -31,7 +31,7 @@ struct Import<'a> {
     epoch: u32,
     quorum: usize,
     state: &'a mut EpochState,
-    ops: &'a mut Ops,
+    ops: &'a mut WriteOps,
     /// What this write puts into the index.
     indexed: HashMap<ExchangeId, Vec<Location>>,
 }
@@ -42,11 +42,11 @@ impl History {
     pub fn put_entries(
         &self,
         view: &View,
-        append: Append<'_>,
+        append: AppendMode<'_>,
         entries: Vec<LoggedEntry>,
     ) -> Result<bool, Error> {
         self.import(view, |import| {
-            if let (Append::From(origin), None) = (append, &import.state.origin) {
+            if let (AppendMode::From(origin), None) = (append, &import.state.origin) {
                 import.state.origin = Some(origin.to_owned());
             }
             let (mut frontier, mut is_same_log) = (None, true);
@@ -54,7 +54,7 @@ impl History {
                 // A vote of another epoch would spoil the quorum certificate.
                 logged.entry.votes.retain(|ballot| ballot.vote.payload().epoch == view.epoch());
                 let is_next = logged.entry.sequence == import.state.sequence + 1;
-                let left = if is_next && matches!(append, Append::From(_)) {
+                let left = if is_next && matches!(append, AppendMode::From(_)) {
                     import.append(&mut frontier, logged)?
                 } else {
                     import.merge(logged)?

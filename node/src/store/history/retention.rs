@@ -3,8 +3,8 @@
 use fairpost_proto::ids::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{EpochState, History, KEPT, KeptLeaf, RECORDS, key};
-use crate::store::{Error, Ops, Order};
+use super::{EpochState, History, KEPT, StoredLeaf, RECORDS, key};
+use crate::store::{Error, WriteOps, Order};
 
 /// How many leaves or records are dropped in one write, about.
 const STEP: u64 = 1024;
@@ -51,7 +51,7 @@ impl History {
         &self,
         epoch: u32,
         EpochState { retention: cursor, sequence: last, .. }: &mut EpochState,
-        ops: &mut Ops,
+        ops: &mut WriteOps,
         is_due: &dyn Fn(Timestamp) -> bool,
         now: Timestamp,
     ) -> Result<u64, Error> {
@@ -65,7 +65,7 @@ impl History {
             }
             for index in entry.first()..entry.log_size {
                 if let Some(kept) = self.kept(epoch, index)?.filter(|kept| kept.dropped.is_none()) {
-                    let kept = KeptLeaf { nro: None, evidence: None, dropped: Some(now), ..kept };
+                    let kept = StoredLeaf { nro: None, evidence: None, dropped: Some(now), ..kept };
                     ops.put(KEPT, key(epoch, index), kept.to_bytes(index));
                     dropped += 1;
                 }
@@ -79,7 +79,7 @@ impl History {
         &self,
         epoch: u32,
         cursor: &mut Cursor,
-        ops: &mut Ops,
+        ops: &mut WriteOps,
         is_due: &dyn Fn(Timestamp) -> bool,
         now: Timestamp,
     ) -> Result<u64, Error> {

@@ -15,7 +15,7 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
         let ballot = |member: &usize| Ballot { vote: world.vote(*member, sequence, |_| ()), leaves: vec![1] };
         let (log_size, log_root, votes) =
             (frontier.size(), frontier.root(), voters.iter().map(ballot).collect());
-        let kept = KeptLeaf {
+        let kept = StoredLeaf {
             nro: Some(b"q7zk2vxw9jh4".to_vec()),
             evidence: None,
             dropped: None,
@@ -30,7 +30,7 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
 }
 
 fn open(directory: &tempfile::TempDir) -> History {
-    History::open(directory.path(), &Memory::new(8 << 20)).unwrap()
+    History::open(directory.path(), &MemoryBudget::new(8 << 20)).unwrap()
 }
 
 fn counts(history: &History) -> (u64, u64, u64) {
@@ -42,7 +42,7 @@ fn counts(history: &History) -> (u64, u64, u64) {
 fn merging_adds_tokens_and_votes() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
-    let put = |entries| assert!(history.put_entries(&world.view, Append::From("n1"), entries).unwrap());
+    let put = |entries| assert!(history.put_entries(&world.view, AppendMode::From("n1"), entries).unwrap());
     put(log(&world, &[1, 2], &[0, 1], false));
     assert_eq!(counts(&history), (0, 0, 0));
     put(log(&world, &[1, 2, 3], &[0], true));
@@ -64,7 +64,7 @@ fn a_diverging_log_loses_no_verdict() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     let put = |numbers: &[u8]| {
-        history.put_entries(&world.view, Append::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap()
+        history.put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap()
     };
     assert!(put(&[1, 2]));
     assert!(!put(&[1, 3, 4]));
@@ -85,7 +85,7 @@ fn a_frontier_is_known_after_every_entry() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let (history, entries) = (open(&directory), log(&world, &[1; 300], &[], false));
     for part in entries.chunks(70) {
-        assert!(history.put_entries(&world.view, Append::From("n1"), part.to_vec()).unwrap());
+        assert!(history.put_entries(&world.view, AppendMode::From("n1"), part.to_vec()).unwrap());
     }
     for sequence in [1, 255, 256, 257, 300] {
         let root = history.frontier(0, sequence).unwrap().unwrap().root();
@@ -99,7 +99,7 @@ fn retention_removes_statements_from_the_files() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     for numbers in [&[1, 2][..], &[1, 3]] {
-        history.put_entries(&world.view, Append::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap();
+        history.put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap();
     }
     let is_in_a_file = || {
         let files = std::fs::read_dir(History::path(directory.path())).unwrap().flatten();

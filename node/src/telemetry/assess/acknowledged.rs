@@ -17,7 +17,7 @@ use fairpost_proto::view::View;
 use serde::Serialize;
 
 use super::Answer;
-use super::alarms::{Found, Kind};
+use super::alarms::{Finding, Kind};
 
 /// So many are looked at of one member: an honest one has no more.
 pub const MOST: usize = 256;
@@ -48,8 +48,8 @@ pub struct Acknowledgement {
 }
 
 /// What was found, each with whether operators know of it.
-pub(super) fn alarms(found: Vec<Found>, acknowledged: &[Acknowledgement]) -> Vec<Alarm> {
-    let alarm = |(kind, member, text): Found| {
+pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> Vec<Alarm> {
+    let alarm = |(kind, member, text): Finding| {
         let known = acknowledged.iter().find(|known| known.alarm == kind.word() && known.member == member);
         let acknowledged_until = known.map(|known| known.until.clone());
         Alarm { alarm: Some(kind.word()), member, text, page: kind.page(), acknowledged_until }

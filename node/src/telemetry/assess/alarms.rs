@@ -9,7 +9,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;
 
 use super::{Answer, Node, Share, expiry};
-use crate::host::usage::{ROOMY, Room};
+use crate::host::usage::{ROOMY, FreeSpaceLevel};
 
 pub use kind::Kind;
 
@@ -22,22 +22,22 @@ const FULL_SOON: u64 = 3 * 86_400;
 const DAY: u64 = 86_400_000;
 
 /// What is wrong, the member that it is about, and what is said of it.
-pub(super) type Found = (Kind, Option<String>, String);
+pub(super) type Finding = (Kind, Option<String>, String);
 
-fn of(kind: Kind) -> impl Fn((&str, String)) -> Found {
+fn of(kind: Kind) -> impl Fn((&str, String)) -> Finding {
     move |(name, text)| (kind, Some(name.to_owned()), text)
 }
 
-fn whole(kind: Kind) -> impl Fn(String) -> Found {
+fn whole(kind: Kind) -> impl Fn(String) -> Finding {
     move |text| (kind, None, text)
 }
 
 /// All of it: the nodes first, then what shows only when they are compared.
-pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now: Timestamp) -> Vec<Found> {
-    let ailing = nodes.iter().filter_map(|node| Some((node, ailment(node)?)));
+pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now: Timestamp) -> Vec<Finding> {
+    let ailing = nodes.iter().filter_map(|node| Some((node, node_problem(node)?)));
     let disks = nodes.iter().filter_map(|node| Some((node.name.as_str(), disk(node)?)));
     let mut alarms = Vec::new();
-    alarms.extend(ailing.map(|(node, text)| of(kind::ailing(node))((&node.name, text))));
+    alarms.extend(ailing.map(|(node, text)| of(kind::of_node_problem(node))((&node.name, text))));
     alarms.extend(epochs(view, answers).map(of(Kind::Epoch)));
     alarms.extend(half_ended(answers).map(of(Kind::Epoch)));
     alarms.extend(unerased(answers, now).map(of(Kind::Epoch)));
@@ -53,7 +53,7 @@ pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now:
 }
 
 /// What is wrong with one node, as the alarm that says it.
-pub fn ailment(node: &Node) -> Option<String> {
+pub fn node_problem(node: &Node) -> Option<String> {
     let name = &node.name;
     if let Some(error) = &node.error {
         return Some(format!("{name} does not answer: {error}"));
@@ -96,7 +96,7 @@ fn disk(node: &Node) -> Option<String> {
         _ => {}
     }
     let (free, percent) = (node.disk_free_bytes?, node.disk_free_percent()?);
-    (Room::of(free, percent) >= Room::Little).then(|| {
+    (FreeSpaceLevel::of(free, percent) >= FreeSpaceLevel::Little).then(|| {
         let how = if percent < ROOMY { "almost full" } else { "small" };
         format!("the disk of {} is {how}: {} MiB are free ({percent} %)", node.name, free >> 20)
     })

@@ -12,7 +12,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::view::{Member, View};
 use serde::Serialize;
 
-use super::alarms::Found;
+use super::alarms::Finding;
 use super::{Kind, Members, Probe, Report, State, acknowledged};
 use crate::history::holders;
 
@@ -40,12 +40,12 @@ pub struct EpochHistory {
     pub verdicts: u64,
     /// Whether no member that answers has all of it, or knows where to get it.
     pub is_lost: bool,
-    pub fetching: Vec<Fetching>,
+    pub fetching: Vec<FetchProgress>,
 }
 
 /// A member that is fetching an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Fetching {
+pub struct FetchProgress {
     pub member: String,
     pub verdicts: u64,
     pub expected_verdicts: u64,
@@ -120,7 +120,7 @@ impl<'a> Answers<'a> {
             holds.map(|(name, _)| *name).chain(older.map(|(member, _)| &member.name)).cloned().collect();
         holders.sort();
         let fetching = names.iter().zip(&holdings).filter(|(_, holding)| holding.expected_verdicts > 0);
-        let fetching = fetching.map(|(name, holding)| Fetching {
+        let fetching = fetching.map(|(name, holding)| FetchProgress {
             member: (*name).clone(),
             verdicts: holding.verdicts,
             expected_verdicts: holding.expected_verdicts,
@@ -191,7 +191,7 @@ impl<'a> Answers<'a> {
         })
     }
 
-    fn alarm(&self, history: &EpochHistory) -> Option<Found> {
+    fn alarm(&self, history: &EpochHistory) -> Option<Finding> {
         let (epoch, held, needed) = (history.epoch, history.holders.len(), self.view.quorum().q());
         let late = if epoch + 1 == self.view.epoch() { self.not_taken_over() } else { Vec::new() };
         let text = if history.is_lost {

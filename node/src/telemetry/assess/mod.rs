@@ -22,7 +22,7 @@
 mod acknowledged;
 mod alarms;
 mod answer;
-mod change;
+mod reconfiguration;
 mod history;
 
 use std::collections::BTreeMap;
@@ -33,11 +33,11 @@ use fairpost_proto::view::View;
 use serde::Serialize;
 
 pub use acknowledged::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
-pub use alarms::{Kind, ailment, authority};
+pub use alarms::{Kind, node_problem, authority};
 pub(super) use answer::clean;
 pub use answer::{Answer, Probe, explain};
-pub use change::ChangeUnderWay;
-pub use history::{EarlierEpoch, EpochHistory, Fetching};
+pub use reconfiguration::ChangeUnderWay;
+pub use history::{EarlierEpoch, EpochHistory, FetchProgress};
 
 const VERSION: u32 = 1;
 /// Roles in which a node's Raft runs and votes in elections.
@@ -214,7 +214,7 @@ impl Report {
         let quorum = members(view, &nodes, leader.is_some());
 
         let (mut found, change) =
-            (alarms::all(view, &nodes, &answers, now), change::under_way(&answers, now));
+            (alarms::all(view, &nodes, &answers, now), reconfiguration::under_way(&answers, now));
         found.extend(change.as_ref().and_then(ChangeUnderWay::alarm).map(|text| (Kind::Change, None, text)));
         let alarms: Vec<String> = found.iter().map(|(.., text)| text.clone()).collect();
         let acknowledged = acknowledged::standing(view, &answers, now);

@@ -4,9 +4,9 @@ use std::fmt::{self, Display, Formatter, Write as _};
 use std::time::Duration;
 
 /// A text that anybody may have written: in HTML it is that text, and nothing else, also within quotes.
-pub(super) struct Text<'a>(pub(super) &'a str);
+pub(super) struct EscapedText<'a>(pub(super) &'a str);
 
-impl Display for Text<'_> {
+impl Display for EscapedText<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for char in self.0.chars() {
             match char {
@@ -39,9 +39,9 @@ impl Display for Number {
 }
 
 /// How long something lasts, in its two largest units.
-pub(super) struct Lasting(pub(super) Duration);
+pub(super) struct HumanDuration(pub(super) Duration);
 
-impl Display for Lasting {
+impl Display for HumanDuration {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let seconds = self.0.as_secs();
         match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60, seconds % 60) {
@@ -59,7 +59,7 @@ pub(super) struct Day<'a>(pub(super) &'a str);
 impl Display for Day<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let day = self.0.get(..10).unwrap_or(self.0);
-        write!(f, "<time datetime=\"{}\">{}</time>", Text(self.0), Text(day))
+        write!(f, "<time datetime=\"{}\">{}</time>", EscapedText(self.0), EscapedText(day))
     }
 }
 
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn text_is_only_text() {
-        let text = Text("<b onclick='x'>\"&\"</b>").to_string();
+        let text = EscapedText("<b onclick='x'>\"&\"</b>").to_string();
         assert_eq!(text, "&lt;b onclick=&#39;x&#39;&gt;&quot;&amp;&quot;&lt;/b&gt;");
     }
 
@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(Number(999).to_string(), "999");
         assert_eq!(Number(1_234_567).to_string(), "1\u{202f}234\u{202f}567");
         assert_eq!(Number(u64::MAX).to_string().chars().count(), 26);
-        let lasting = |seconds| Lasting(Duration::from_secs(seconds)).to_string();
+        let lasting = |seconds| HumanDuration(Duration::from_secs(seconds)).to_string();
         assert_eq!(
             [lasting(59), lasting(61), lasting(7_260), lasting(90_061)],
             ["59 s", "1 min 1 s", "2 h 1 min", "1 d 1 h"]

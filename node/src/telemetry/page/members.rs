@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::html::{Day, Number, Text};
+use super::html::{Day, Number, EscapedText};
 use super::{Icon, Look};
 use crate::telemetry::assess::{Node, Report, Share, clean};
 
@@ -53,7 +53,7 @@ impl Table<'_> {
             f,
             "<tr role=\"row\" class=\"{}\"><th scope=\"row\" role=\"rowheader\"><b>{}</b>",
             look.class(),
-            Text(&node.name)
+            EscapedText(&node.name)
         )?;
         if node.name == self.own {
             f.write_str(" <span class=\"tag\">this server</span>")?;
@@ -67,15 +67,15 @@ impl Table<'_> {
         cell(f, "State", "state", |f| {
             write!(f, "<span class=\"{}\">{}{state}</span>", look.class(), Icon(look))?;
             if let Some(because) = because {
-                write!(f, "<small>{}</small>", Text(&clean(because, REASON)))?;
+                write!(f, "<small>{}</small>", EscapedText(&clean(because, REASON)))?;
             }
             let by = self.blamers(&node.name);
             if !by.is_empty() {
-                write!(f, "<small class=\"bad\">blamed by {}</small>", Text(&by.join(", ")))?;
+                write!(f, "<small class=\"bad\">blamed by {}</small>", EscapedText(&by.join(", ")))?;
             }
             Ok(())
         })?;
-        let text = |value: &Option<String>| value.as_ref().map(|value| Text(value).to_string());
+        let text = |value: &Option<String>| value.as_ref().map(|value| EscapedText(value).to_string());
         let number = |value: Option<u64>| value.map(|value| Number(value).to_string());
         let clock = if node.name == self.own {
             node.clock_offset_seconds.map(|_| "reference".to_owned())

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! Whatever stands in it that a person or another node wrote is escaped ([`html::Text`]; test
+//! Whatever stands in it that a person or another node wrote is escaped ([`html::EscapedText`]; test
 //! `what_a_hostile_member_says_stays_text`). Its style and its script are the only ones that a browser takes: the policy has
 //! their digests ([`Document::policy`]). Without scripts all of it is there, and the browser loads it anew now and then; with
 //! them it renews itself in place.
@@ -20,9 +20,9 @@ use base64::engine::general_purpose::STANDARD;
 use fairpost_proto::ids::Timestamp;
 use sha2::{Digest as _, Sha256};
 
-use self::html::Text;
+use self::html::EscapedText;
 use super::assess::{Report, State};
-use super::verdicts::Recent;
+use super::verdicts::RecentVerdicts;
 use crate::telemetry::health::Check;
 
 const STYLE: &str = include_str!("style.css");
@@ -38,7 +38,7 @@ pub(super) struct Document<'a> {
     pub(super) not_ready: Option<&'a str>,
     pub(super) checks: &'a [Check],
     pub(super) report: Option<&'a Report>,
-    pub(super) recent: Option<&'a Recent>,
+    pub(super) recent: Option<&'a RecentVerdicts>,
     pub(super) log_size: Option<u64>,
     pub(super) uptime: Duration,
     /// When this was put together.
@@ -143,7 +143,7 @@ impl Display for Icon {
 impl Display for Document<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (state, look) = self.state();
-        let (title, node) = (Text(self.title()), Text(self.node));
+        let (title, node) = (EscapedText(self.title()), EscapedText(self.node));
         writeln!(
             f,
             "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
@@ -181,7 +181,7 @@ impl Display for Document<'_> {
             sections::Verdicts(self),
             sections::Node(self)
         )?;
-        writeln!(f, "{}</div>\n<script>{SCRIPT}</script>\n</body>\n</html>", sections::Foot(self))
+        writeln!(f, "{}</div>\n<script>{SCRIPT}</script>\n</body>\n</html>", sections::Footer(self))
     }
 }
 

@@ -3,10 +3,10 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use super::html::{Day, Lasting, Number, Text};
+use super::html::{Day, HumanDuration, Number, EscapedText};
 use super::{Document, Icon};
 use crate::telemetry::assess::{self, Alarm, Report, State};
-use crate::telemetry::verdicts::{KINDS, Recent};
+use crate::telemetry::verdicts::{KINDS, RecentVerdicts};
 
 pub(super) struct Epoch<'a>(pub(super) Option<&'a Report>);
 
@@ -18,8 +18,8 @@ impl Display for Epoch<'_> {
             f,
             ", epoch {}, cluster <code title=\"{}\">{}…</code>",
             report.epoch,
-            Text(&report.cluster),
-            Text(short)
+            EscapedText(&report.cluster),
+            EscapedText(short)
         )
     }
 }
@@ -38,7 +38,7 @@ impl Display for Summary<'_> {
              <span>{state}</span></h2>\n<p>{}</p></div>",
             look.class(),
             Icon(look),
-            Text(&reason(page))
+            EscapedText(&reason(page))
         )?;
         let Some(report) = page.report else { return f.write_str("</section>\n") };
         write!(f, "{}", Seats(report))?;
@@ -51,7 +51,7 @@ impl Display for Summary<'_> {
         figure(f, "Undecided", &Number(waiting).to_string(), "verdicts waiting for signatures")?;
         let oldest = report.oldest_uncertified_seconds.map(|seconds| {
             let seconds = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
-            Lasting(seconds).to_string()
+            HumanDuration(seconds).to_string()
         });
         let (oldest, note) = match &oldest {
             Some(oldest) => (oldest.as_str(), "longest wait for signatures"),
@@ -63,7 +63,7 @@ impl Display for Summary<'_> {
 }
 
 fn figure(f: &mut Formatter<'_>, name: &str, value: &str, note: &str) -> fmt::Result {
-    let (value, note) = (Text(value), Text(note));
+    let (value, note) = (EscapedText(value), EscapedText(note));
     write!(f, "<div><dt>{name}</dt><dd><b>{value}</b> <span>{note}</span></dd></div>")
 }
 
@@ -102,7 +102,7 @@ impl Display for Seats<'_> {
                 (true, false) => "follows",
                 (false, _) => "gone",
             };
-            write!(f, "<li class=\"{class}\">{}</li>", Text(&node.name))?;
+            write!(f, "<li class=\"{class}\">{}</li>", EscapedText(&node.name))?;
         }
         let assess::Members { members, usable, quorum, .. } = self.0.quorum;
         write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict requires {quorum}.</p>")?;
@@ -127,7 +127,7 @@ impl Display for Alarms<'_> {
             "<section class=\"alarms\" aria-labelledby=\"alarms\"><h2 id=\"alarms\">Alarms</h2>\n<ul>",
         )?;
         for alarm in self.0.iter().take(ALARMS) {
-            write!(f, "<li>{}", Text(&alarm.text))?;
+            write!(f, "<li>{}", EscapedText(&alarm.text))?;
             if let Some(until) = &alarm.acknowledged_until {
                 write!(f, "<small>acknowledged until {}</small>", Day(until))?;
             }
@@ -171,7 +171,7 @@ impl Display for Verdicts<'_> {
 }
 
 /// The last hour, a bar for each minute.
-struct Curve<'a>(&'a Recent);
+struct Curve<'a>(&'a RecentVerdicts);
 
 impl Display for Curve<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -207,14 +207,14 @@ impl Display for Node<'_> {
             f,
             "<section aria-labelledby=\"node\"><h2 id=\"node\">This server</h2>\n<p>{} is {ready}. It has been running for {}.</p>\n\
              <ul class=\"checks\">",
-            Text(page.node),
-            Lasting(page.uptime)
+            EscapedText(page.node),
+            HumanDuration(page.uptime)
         )?;
         for check in page.checks {
             let (class, word) = if check.ready { ("good", "ok") } else { ("warning", "not ok") };
             write!(f, "<li><b>{}</b> <span class=\"{class}\">{word}</span>", check.name)?;
             if let Some(because) = &check.because {
-                write!(f, "<small>{}</small>", Text(because))?;
+                write!(f, "<small>{}</small>", EscapedText(because))?;
             }
             f.write_str("</li>\n")?;
         }
@@ -223,9 +223,9 @@ impl Display for Node<'_> {
 }
 
 /// When the page was made, and where else to look.
-pub(super) struct Foot<'a>(pub(super) &'a Document<'a>);
+pub(super) struct Footer<'a>(pub(super) &'a Document<'a>);
 
-impl Display for Foot<'_> {
+impl Display for Footer<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let made = self.0.made.to_string();
         let shown = made.get(..19).unwrap_or(&made).replace('T', " ");

@@ -51,7 +51,7 @@ fn report(state: State, usable: usize, alarms: Vec<String>) -> Report {
 }
 
 fn page(report: Option<&Report>, stage: &'static str, not_ready: Option<&str>) -> String {
-    let recent = Recent { hour: [3, 1, 0, 0], since_start: [4, 1, 0, 0], minutes: vec![0; 60] };
+    let recent = RecentVerdicts { hour: [3, 1, 0, 0], since_start: [4, 1, 0, 0], minutes: vec![0; 60] };
     Document {
         node: "n1",
         stage,

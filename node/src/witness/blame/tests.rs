@@ -7,9 +7,9 @@ use fairpost_proto::misconduct::Voted;
 
 use super::*;
 use crate::ledger::State;
-use crate::store::{Database, Memory};
+use crate::store::{Database, MemoryBudget};
 use crate::testing::{World, after};
-use crate::witness::openings;
+use crate::witness::round_validation;
 use crate::witness::tests::{Files, Opened, open};
 
 /// A member's store, and who it blames; dropped, and opened again, it is a node that was started again.
@@ -109,7 +109,7 @@ async fn who_orders_an_opening_that_does_not_hold_is_blamed_and_nobody_else() {
     let statements = |round| [0, 1, 2].map(|member| world.statement(member, (1, round), after(40), |_| {}));
     let opening = |round| world.opening(1, &statements(round), &[]);
     let ordered = |leader, commands: &[Command]| world.entry(leader, &State::empty(), after(50), commands);
-    let look = |bytes: &[u8]| openings::look(&world.view, &node.blame, bytes);
+    let look = |bytes: &[u8]| round_validation::look(&world.view, &node.blame, bytes);
     let party = Command::from(world.command(1, Verdict::Released));
     // They are not the next rounds, and nothing is to be decided: that only the ledger knows.
     look(&ordered(2, &[Command::Round(opening(2)), party.clone(), Command::Round(opening(9))]));
@@ -173,7 +173,7 @@ async fn what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     // A store of before, which has no place for blame.
     let before: Vec<_> = Store::COLUMNS.iter().copied().filter(|column| column.name() != "blamed").collect();
-    let database = Database::open(&folder.path().join("witness"), &before, &Memory::new(8 << 20)).unwrap();
+    let database = Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap();
     drop(database);
 
     let node = Node::open(folder.path(), &world).await;
@@ -207,7 +207,7 @@ async fn what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too() {
         (2, &b"bad"[..]),
         "the first is kept, and all are counted"
     );
-    let cleared = Cleared { time: after(20), by: operator, records: 1 };
+    let cleared = ClearedBlame { time: after(20), by: operator, records: 1 };
     assert_eq!(node.blame.cleared(), [(world.key(3), cleared)]);
     node.close().await;
 }

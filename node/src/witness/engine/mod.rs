@@ -12,20 +12,20 @@
 //!
 //! # Relies on
 //!
-//! [`Facts`] for what is on disk, in the ledger and in the log, and [`Engine::at`] for the time. There is no lock, no clock, no disk and no network here, which
+//! [`EngineInputs`] for what is on disk, in the ledger and in the log, and [`Engine::at`] for the time. There is no lock, no clock, no disk and no network here, which
 //! `tools/check-deps` checks.
 //!
 //! # Guarantees
 //!
 //! Those of [`super`], shown for this very code by [`super::simulation`].
 
-mod branch;
-mod facts;
-mod later;
+mod fork_detection;
+mod inputs;
+mod later_rounds;
 mod output;
-mod past;
+mod signed_history;
 mod shares;
-mod start;
+mod rollback_check;
 mod votes;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -36,23 +36,23 @@ use fairpost_proto::leaf::Round;
 
 use super::metrics;
 use super::records::SigningState;
-use super::refusals::Asked;
+use super::refusals::SignatureKind;
 use super::rules::Refusal;
-use super::tally::{Received, Tally};
-pub(crate) use branch::PARTED_TIME;
-pub(crate) use facts::{Closed, Facts};
-pub(crate) use later::ROUND_TIME;
+use super::tally::{ReceivedVote, Tally};
+pub(crate) use fork_detection::PARTED_TIME;
+pub(crate) use inputs::{SigningDisabled, EngineInputs};
+pub(crate) use later_rounds::ROUND_TIME;
 pub(crate) use output::{Message, Report, Write};
-pub(crate) use past::{Member, Past};
-pub(crate) use votes::{Added, BATCH as VOTED_TOGETHER};
+pub(crate) use signed_history::{Member, SignedHistory};
+pub(crate) use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
 
 /// A contested exchange behind where it was ordered: the sequence of its entry, and how many before it are contested there. So the newest is
 /// the greatest.
-pub type Ordered = (u64, usize, ExchangeId);
+pub type ContestedPosition = (u64, usize, ExchangeId);
 
 /// What the clocks say.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Now {
+pub(crate) struct ClockReading {
     /// The one that only goes forward.
     pub(crate) instant: Instant,
     /// The one that others have, too.
@@ -61,8 +61,8 @@ pub(crate) struct Now {
 
 /// One member's protocol.
 pub(crate) struct Engine<F> {
-    past: Past<F>,
-    now: Now,
+    past: SignedHistory<F>,
+    now: ClockReading,
     /// Once it is closed for a reason other than a locked share, it is never opened again.
     state: SigningState,
     /// The highest number that each other member holds of this one, of those that have told since the start.
@@ -78,17 +78,17 @@ pub(crate) struct Engine<F> {
     /// The last entry that was in memory once: up to there nothing is new that comes into memory.
     known: u64,
     /// Votes on entries that this member has not decided yet, by sequence, each with who sent it.
-    early: BTreeMap<u64, Vec<(u16, Received)>>,
+    early: BTreeMap<u64, Vec<(u16, ReceivedVote)>>,
     /// The ledger's last entry when this engine was made.
     found: u64,
     /// The last entry that this member had voted on then.
     voted: u64,
     /// Since when this member has promised a round of these exchanges, without a token and without that round in the log.
-    promised: BTreeMap<Ordered, Instant>,
+    promised: BTreeMap<ContestedPosition, Instant>,
     /// The later rounds that came lately, the last of each exchange, and since when they are known here: also where their tallies are forgotten.
     later: HashMap<ExchangeId, (Round, Instant)>,
     /// What the others have signed, as against this ledger.
-    others: branch::Others,
+    others: fork_detection::ForkDetector,
     /// The last entry of whose log a quorum has signed the root, whether or not that is on disk.
     vouched: u64,
     /// The next entry about which others are asked because no quorum has signed the log after it.
@@ -97,15 +97,15 @@ pub(crate) struct Engine<F> {
     messages: Vec<Message>,
 }
 
-impl<F: Facts> Engine<F> {
+impl<F: EngineInputs> Engine<F> {
     /// The engine of a member that stands so after a start.
-    pub(crate) fn new(past: Past<F>, state: SigningState, incomplete: usize, now: Now) -> Self {
-        let (found, vouched, edition) = (past.facts.last(), past.facts.vouched(), past.facts.edition());
+    pub(crate) fn new(past: SignedHistory<F>, state: SigningState, incomplete: usize, now: ClockReading) -> Self {
+        let (found, vouched, edition) = (past.facts.last(), past.facts.checkpoint(), past.facts.edition());
         let quorum = past.member.view.quorum();
         let mut engine = Self {
             past,
             now,
-            state: start::begin(state, quorum),
+            state: rollback_check::begin(state, quorum),
             told: BTreeMap::new(),
             edition,
             tallies: HashMap::new(),
@@ -117,7 +117,7 @@ impl<F: Facts> Engine<F> {
             voted: 0,
             promised: BTreeMap::new(),
             later: HashMap::new(),
-            others: branch::Others::default(),
+            others: fork_detection::ForkDetector::default(),
             vouched,
             unvouched: 0,
             writes: VecDeque::new(),
@@ -131,7 +131,7 @@ impl<F: Facts> Engine<F> {
     }
 
     /// The next event happens now. Tallies of a ledger that was replaced are gone: where an entry had one leaf, it may have another now.
-    pub(crate) fn at(&mut self, now: Now) {
+    pub(crate) fn at(&mut self, now: ClockReading) {
         self.now = now;
         self.refresh();
     }
@@ -167,7 +167,7 @@ impl<F: Facts> Engine<F> {
             Write::Certificates { tallies, .. } => self.have_certified(tallies),
             Write::Acknowledged { fresh, leaves } => {
                 metrics::acknowledged(fresh.len());
-                self.tell_acknowledged(leaves)
+                self.send_acknowledgements(leaves)
             }
             Write::Quorums(quorums) => {
                 self.have_confirmed(quorums);
@@ -179,7 +179,7 @@ impl<F: Facts> Engine<F> {
     }
 
     /// Keeps in mind that something was not signed, and why.
-    fn refuse(&mut self, asked: Asked, exchange: &ExchangeId, round: Round, refusal: &Refusal) {
+    fn refuse(&mut self, asked: SignatureKind, exchange: &ExchangeId, round: Round, refusal: &Refusal) {
         let (exchange, refusal) = (*exchange, refusal.clone());
         self.messages.push(Message::Refused { asked, exchange, round, refusal });
     }

@@ -7,11 +7,11 @@ use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::round::Acknowledgement;
 use fairpost_proto::vote::Vote;
 
-use crate::ledger::{Block, Standing};
-use crate::witness::records::Stated;
-use crate::witness::refusals::Asked;
+use crate::ledger::{Block, ExchangeStatus};
+use crate::witness::records::StoredStatement;
+use crate::witness::refusals::SignatureKind;
 use crate::witness::rules::Refusal;
-use crate::witness::tally::{Leaves, Received, Tally};
+use crate::witness::tally::{LeafSet, ReceivedVote, Tally};
 
 /// What is to be on disk, synced and as a whole, before [`Engine::synced`](super::Engine::synced) is told. What is signed and sent because of it
 /// comes out of that.
@@ -24,13 +24,13 @@ pub(crate) enum Write {
         /// All entries that were looked at.
         blocks: Vec<Block>,
         /// Those on which it votes.
-        choices: Vec<(Block, Leaves)>,
+        choices: Vec<(Block, LeafSet)>,
         /// Receipts that it does not vote for.
         receipts: Vec<(ExchangeId, Timestamp)>,
     },
     /// The votes on these entries, which certify these of their leaves.
     Certificates {
-        tallies: Vec<(Tally, Leaves)>,
+        tallies: Vec<(Tally, LeafSet)>,
         /// The last entry of whose log a quorum has signed the root, if that is news.
         vouched: Option<u64>,
     },
@@ -42,12 +42,12 @@ pub(crate) enum Write {
         leaves: Vec<Leaf>,
     },
     /// The acknowledgements of a quorum, each for an exchange as it stands.
-    Quorums(Vec<(Standing, Vec<Cose<Acknowledgement>>)>),
+    Quorums(Vec<(ExchangeStatus, Vec<Cose<Acknowledgement>>)>),
     /// A statement, the promise in it, and what opened earlier rounds.
     Statement {
         exchange: ExchangeId,
         round: Round,
-        stated: Stated,
+        stated: StoredStatement,
         /// What may be gone with the ledger.
         openings: Vec<Opening>,
     },
@@ -64,7 +64,7 @@ pub(crate) enum Write {
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
     /// To all other members: votes.
-    Cast(Vec<Received>),
+    Cast(Vec<ReceivedVote>),
     /// To all other members: acknowledgements.
     Acknowledge(Vec<Cose<Acknowledgement>>),
     /// To all other members: what votes and acknowledgements do they have on this entry?
@@ -86,7 +86,7 @@ pub(crate) enum Message {
     /// To who blames: this member sent something whose signature does not hold.
     Forged { from: u16, what: String, bytes: Vec<u8> },
     /// To operators: something was not signed.
-    Refused { asked: Asked, exchange: ExchangeId, round: Round, refusal: Refusal },
+    Refused { asked: SignatureKind, exchange: ExchangeId, round: Round, refusal: Refusal },
     /// To the log file.
     Report(Report),
 }

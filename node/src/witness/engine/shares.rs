@@ -9,15 +9,15 @@ use fairpost_proto::misconduct::Voted;
 use fairpost_proto::round::Acknowledgement;
 use fairpost_proto::vote::Certificate;
 
-use super::{Engine, Facts};
-use crate::ledger::{Block, Standing};
-use crate::witness::refusals::Asked;
-use crate::witness::rules::{self, Acknowledged};
-use crate::witness::tally::{Received, Tally};
+use super::{Engine, EngineInputs};
+use crate::ledger::{Block, ExchangeStatus};
+use crate::witness::refusals::SignatureKind;
+use crate::witness::rules::{self, AcknowledgementCount};
+use crate::witness::tally::{ReceivedVote, Tally};
 
-impl<F: Facts> Engine<F> {
+impl<F: EngineInputs> Engine<F> {
     /// For which verdict this member may give its share of the token for an exchange that stands so.
-    pub(crate) fn release(&mut self, last: &Standing) -> Result<Verdict, F::Error> {
+    pub(crate) fn release(&mut self, last: &ExchangeStatus) -> Result<Verdict, F::Error> {
         self.check_open()?;
         // First the certificate, then the promise: whoever promised after that had the certificate, and stated it.
         let stored =
@@ -31,7 +31,7 @@ impl<F: Facts> Engine<F> {
     pub(crate) fn release_any(&mut self, exchange: &ExchangeId) -> Result<Verdict, F::Error> {
         self.check_open()?;
         // As always, the certificate before the promise.
-        let handed = self.past.facts.handed(exchange)?.map(|certificate| *certificate.leaf());
+        let handed = self.past.facts.received_bundle(exchange)?.map(|certificate| *certificate.leaf());
         if let Some(last) = self.past.facts.standing(exchange)?
             && handed.is_none_or(|leaf| leaf.round <= last.round)
             && self.is_releasable(&last)?
@@ -56,15 +56,15 @@ impl<F: Facts> Engine<F> {
     ) -> Result<Verdict, F::Error> {
         let (exchange, round) = asked;
         let signed = self.past.facts.signed(&exchange, round)?;
-        let acknowledged = Acknowledged { needed: self.past.member.view.quorum().q(), found };
+        let acknowledged = AcknowledgementCount { needed: self.past.member.view.quorum().q(), found };
         rules::may_share(&signed, asked, certified, acknowledged).map_err(|refusal| {
-            self.refuse(Asked::Share, &exchange, round, &refusal);
+            self.refuse(SignatureKind::Share, &exchange, round, &refusal);
             refusal.into()
         })
     }
 
     /// Whether all that a share for this exchange's last round takes is stored here.
-    pub(crate) fn is_releasable(&mut self, last: &Standing) -> Result<bool, F::Error> {
+    pub(crate) fn is_releasable(&mut self, last: &ExchangeStatus) -> Result<bool, F::Error> {
         Ok(self.look_up(last, |tally, place| tally.releasable(place).map(drop))?.is_some())
     }
 
@@ -85,8 +85,8 @@ impl<F: Facts> Engine<F> {
         self.tallies.contains_key(&sequence)
     }
 
-    pub(crate) fn held_votes(&self, sequence: u64) -> Option<Vec<Received>> {
-        self.tallies.get(&sequence).map(|tally| tally.shown().map(Received::from).collect())
+    pub(crate) fn held_votes(&self, sequence: u64) -> Option<Vec<ReceivedVote>> {
+        self.tallies.get(&sequence).map(|tally| tally.shown().map(ReceivedVote::from).collect())
     }
 
     pub(crate) fn held_acknowledgements(&self, sequence: u64) -> Option<Vec<Cose<Acknowledgement>>> {
@@ -98,14 +98,14 @@ impl<F: Facts> Engine<F> {
     }
 
     /// The stored certificate of an exchange as it stood then, if its entry is in memory.
-    pub(crate) fn held_certificate(&self, stood: &Standing) -> Option<Option<Certificate>> {
+    pub(crate) fn held_certificate(&self, stood: &ExchangeStatus) -> Option<Option<Certificate>> {
         let tally = self.tallies.get(&stood.sequence)?;
         let place = tally.place_of(stood).filter(|place| tally.stored(*place).is_some())?;
         Some(tally.certificate(&self.past.member.view, place))
     }
 
     /// The votes for the leaf by which an exchange stands.
-    pub(crate) fn voted(&mut self, stood: &Standing) -> Result<Vec<Voted>, F::Error> {
+    pub(crate) fn voted(&mut self, stood: &ExchangeStatus) -> Result<Vec<Voted>, F::Error> {
         Ok(self.look_up(stood, |tally, place| Some(tally.voted(place)))?.unwrap_or_default())
     }
 }

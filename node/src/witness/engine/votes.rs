@@ -11,13 +11,13 @@ use fairpost_proto::view::View;
 use fairpost_proto::vote::Vote;
 use tracing::info;
 
-use super::{Engine, Facts, Message, ROUND_TIME, Report, Write};
-use crate::ledger::{Block, Standing};
-use crate::messages::signer::NotSigned;
+use super::{Engine, EngineInputs, Message, ROUND_TIME, Report, Write};
+use crate::ledger::{Block, ExchangeStatus};
+use crate::messages::signer::SignerError;
 use crate::witness::metrics;
-use crate::witness::refusals::Asked;
-use crate::witness::rules::{self, Log, Refusal, Seen};
-use crate::witness::tally::{Counted, Leaves, Problem, Received, Tally};
+use crate::witness::refusals::SignatureKind;
+use crate::witness::rules::{self, Log, Refusal, Observations};
+use crate::witness::tally::{CountedVote, LeafSet, Problem, ReceivedVote, Tally};
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
 const KEPT: usize = 256;
@@ -28,7 +28,7 @@ pub(crate) const BATCH: usize = 64;
 const UNVOUCHED: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Added {
+pub(crate) enum AddVoteResult {
     /// It counts, and is new.
     New,
     /// No honest member sends it: its signature does not hold, or it is of another cluster or view.
@@ -37,7 +37,7 @@ pub(crate) enum Added {
     Nothing,
 }
 
-impl<F: Facts> Engine<F> {
+impl<F: EngineInputs> Engine<F> {
     /// Takes up the entries that were voted on before a start and lack a certificate or acknowledgements. Gives them; the one behind them is the first to
     /// vote on.
     pub(crate) fn resume(&mut self) -> Result<Range<u64>, F::Error> {
@@ -46,7 +46,7 @@ impl<F: Facts> Engine<F> {
         // A ledger that ends before the last that was voted on came about anew, and may have other entries from the last one on that a quorum has vouched
         // for.
         let next = match self.voted {
-            last if self.found < last => self.vouched().min(last) + 1,
+            last if self.found < last => self.checkpoint().min(last) + 1,
             last => last + 1,
         };
         let first = next.saturating_sub(KEPT as u64).max(1);
@@ -120,35 +120,35 @@ impl<F: Facts> Engine<F> {
         block: &Block,
         log: Option<Log>,
         receipts: &mut Vec<(ExchangeId, Timestamp)>,
-    ) -> Result<Option<Leaves>, F::Error> {
+    ) -> Result<Option<LeafSet>, F::Error> {
         if !self.may_sign() {
             return Ok(None);
         }
         if let Err(refusal) = rules::may_sign_log(log, Log::after(block)) {
             for Leaf { exchange, round, .. } in &block.leaves {
-                self.refuse(Asked::Vote, exchange, *round, &refusal);
+                self.refuse(SignatureKind::Vote, exchange, *round, &refusal);
             }
             let sequence = block.sequence;
             self.messages.push(Message::Report(Report::EntryRefused { sequence, refusal }));
             return Ok(None);
         }
-        let mut leaves = Leaves::none(block.leaves.len());
+        let mut leaves = LeafSet::none(block.leaves.len());
         let entry = self.past.facts.first_seen(block.index);
         for (place, leaf) in block.leaves.iter().enumerate() {
             if !self.past.facts.is_of_this_epoch(&leaf.exchange)? {
-                self.refuse(Asked::Vote, &leaf.exchange, leaf.round, &Refusal::OtherEpoch);
+                self.refuse(SignatureKind::Vote, &leaf.exchange, leaf.round, &Refusal::OtherEpoch);
                 continue;
             }
             let signed = self.past.facts.signed(&leaf.exchange, leaf.round)?;
             let receipt = self.past.facts.receipt(&leaf.exchange)?.map(|receipt| receipt.seen);
-            let (seen, skew) = (Seen { entry, receipt }, self.past.member.view.parameters().skew);
+            let (seen, skew) = (Observations { entry, receipt }, self.past.member.view.parameters().skew);
             let inherited = self.past.facts.inherited(&leaf.exchange)?.map_or(Ok(()), |inherited| {
                 rules::may_vote_on_inherited(inherited.certificate.is_some(), inherited.voted, leaf.round)
             });
             match inherited.and_then(|()| rules::may_vote(&signed, &seen, leaf, skew)) {
                 Ok(()) => leaves.insert(place),
                 Err(refusal) => {
-                    self.refuse(Asked::Vote, &leaf.exchange, leaf.round, &refusal);
+                    self.refuse(SignatureKind::Vote, &leaf.exchange, leaf.round, &refusal);
                     self.messages.push(Message::Report(Report::LeafRefused { leaf: *leaf, refusal }));
                     if let (Verdict::Released, Some(seen)) = (leaf.verdict, entry) {
                         receipts.push((leaf.exchange, seen));
@@ -174,8 +174,8 @@ impl<F: Facts> Engine<F> {
             }
         }
         self.known = end;
-        let cast: Vec<Received> =
-            own.iter().filter(|counted| !counted.leaves.is_empty()).map(Received::from).collect();
+        let cast: Vec<ReceivedVote> =
+            own.iter().filter(|counted| !counted.leaves.is_empty()).map(ReceivedVote::from).collect();
         if !cast.is_empty() {
             self.messages.push(Message::Cast(cast));
         }
@@ -183,13 +183,13 @@ impl<F: Facts> Engine<F> {
     }
 
     /// Votes that came early, on entries up to `last`.
-    pub(crate) fn take_early(&mut self, last: u64) -> Vec<(u16, Received)> {
+    pub(crate) fn take_early(&mut self, last: u64) -> Vec<(u16, ReceivedVote)> {
         let later = self.early.split_off(&last.saturating_add(1));
         std::mem::replace(&mut self.early, later).into_values().flatten().collect()
     }
 
     /// Counts a vote that this member sent.
-    pub(crate) fn count(&mut self, from: u16, received: Received) -> Result<Added, F::Error> {
+    pub(crate) fn count(&mut self, from: u16, received: ReceivedVote) -> Result<AddVoteResult, F::Error> {
         let (sequence, last) = (received.vote.payload().sequence, self.past.facts.last());
         if sequence <= last {
             return self.add(sequence, from, received);
@@ -202,20 +202,20 @@ impl<F: Facts> Engine<F> {
                 waiting.push((from, received));
             }
         }
-        Ok(Added::Nothing)
+        Ok(AddVoteResult::Nothing)
     }
 
-    fn add(&mut self, sequence: u64, from: u16, received: Received) -> Result<Added, F::Error> {
-        self.take_up(sequence)?;
+    fn add(&mut self, sequence: u64, from: u16, received: ReceivedVote) -> Result<AddVoteResult, F::Error> {
+        self.load_tally(sequence)?;
         let view = Arc::clone(&self.past.member.view);
-        let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(Added::Nothing) };
+        let Some(tally) = self.tallies.get_mut(&sequence) else { return Ok(AddVoteResult::Nothing) };
         // Leaves that this entry does not have are another's: the vote may be in another log, where this entry decides less, or more.
         let count = tally.block().leaves.len();
-        let leaves = Leaves::parse(&received.leaves, count).unwrap_or_else(|| Leaves::none(count));
+        let leaves = LeafSet::parse(&received.leaves, count).unwrap_or_else(|| LeafSet::none(count));
         let (ours, vote) = (tally.block().log_root, received.vote.clone());
         let (signer, theirs) = (*vote.signer(), vote.payload().log_root);
-        let problem = match tally.add(&view, Counted { vote: received.vote, leaves }) {
-            Ok(false) => return Ok(Added::Nothing),
+        let problem = match tally.add(&view, CountedVote { vote: received.vote, leaves }) {
+            Ok(false) => return Ok(AddVoteResult::Nothing),
             Ok(true) => {
                 self.note(signer, vote.payload().number, vote.bytes())?;
                 self.compare_logs(&vote, ours != theirs);
@@ -230,7 +230,7 @@ impl<F: Facts> Engine<F> {
                     metrics::forked();
                     self.compare_roots(&vote);
                 }
-                return Ok(Added::New);
+                return Ok(AddVoteResult::New);
             }
             Err(problem) => problem,
         };
@@ -238,12 +238,12 @@ impl<F: Facts> Engine<F> {
         self.messages.push(Message::Report(Report::VoteIgnored { from, signer, sequence, problem: said }));
         match problem {
             Problem::Equivocation { both } => self.messages.push(Message::Contradiction(both)),
-            Problem::Signer(NotSigned::Signature(_)) => {
+            Problem::Signer(SignerError::Signature(_)) => {
                 let what = format!("a vote on entry {sequence} in the name of {signer}");
                 self.messages.push(Message::Forged { from, what, bytes: vote.bytes().to_vec() });
-                return Ok(Added::Forged);
+                return Ok(AddVoteResult::Forged);
             }
-            problem if problem.is_foreign() => return Ok(Added::Forged),
+            problem if problem.is_foreign() => return Ok(AddVoteResult::Forged),
             // The signature holds, and the leaves are not this ledger's: it may be a vote in another log.
             Problem::Ballot { .. } => {
                 self.note(signer, vote.payload().number, vote.bytes())?;
@@ -252,7 +252,7 @@ impl<F: Facts> Engine<F> {
             }
             _ => {}
         }
-        Ok(Added::Nothing)
+        Ok(AddVoteResult::Nothing)
     }
 
     /// Looks whether the author of this vote, whose signature holds, has signed another root for the same size of the log.
@@ -281,7 +281,7 @@ impl<F: Facts> Engine<F> {
             let certified = tally.unstored(&view).or_else(|| vouches.then(|| tally.certified(&view)))?;
             Some((tally.clone(), certified))
         });
-        let tallies: Vec<(Tally, Leaves)> = written.collect();
+        let tallies: Vec<(Tally, LeafSet)> = written.collect();
         self.vouched = self.vouched.max(vouched.unwrap_or_default());
         if !tallies.is_empty() {
             self.writes.push_back(Write::Certificates { tallies, vouched });
@@ -291,13 +291,13 @@ impl<F: Facts> Engine<F> {
     /// The last of these entries after which a quorum has signed the log, if that is news.
     fn newly_vouched(&self, view: &View, tallies: &[&Tally]) -> Option<u64> {
         let vouched =
-            tallies.iter().filter(|tally| tally.is_vouched(view)).map(|tally| tally.block().sequence);
+            tallies.iter().filter(|tally| tally.is_checkpointed(view)).map(|tally| tally.block().sequence);
         // What came by a snapshot is vouched for anyway, and does not show that this member can go on from there.
         vouched.max().filter(|sequence| *sequence > self.past.facts.taken() && *sequence > self.vouched)
     }
 
     /// These votes are on disk, and with them the certificates of these leaves.
-    pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, Leaves)>) -> Result<(), F::Error> {
+    pub(super) fn have_certified(&mut self, tallies: Vec<(Tally, LeafSet)>) -> Result<(), F::Error> {
         let mut later = Vec::new();
         for (written, certified) in tallies {
             let sequence = written.block().sequence;
@@ -339,7 +339,7 @@ impl<F: Facts> Engine<F> {
         let unvouched = self.next_unvouched(!asks.is_empty(), BATCH as u64);
         let any = !asks.is_empty() || !unvouched.is_empty();
         // An entry that decides nothing lacks no votes, and nobody sends any. Those on the last vouch for the log before it as well.
-        let (vouched, last) = (self.vouched(), self.past.facts.last());
+        let (vouched, last) = (self.checkpoint(), self.past.facts.last());
         let last = (last.saturating_sub(vouched) >= UNVOUCHED).then_some(last);
         // Who has voted is asked, too: it may have the votes of those who can't be reached.
         let all = asks.into_iter().map(|(_, sequence)| sequence).chain(unvouched).chain(last);
@@ -364,7 +364,7 @@ impl<F: Facts> Engine<F> {
 
     /// Has an entry's tally in memory, with the own vote; gives that. Nothing, if there is another edition of the ledger by now than that of which
     /// the block is.
-    pub(crate) fn load(&mut self, edition: u64, block: Block) -> Result<Option<Counted>, F::Error> {
+    pub(crate) fn load(&mut self, edition: u64, block: Block) -> Result<Option<CountedVote>, F::Error> {
         let own = if self.may_sign() { self.past.own_vote(&block)? } else { None };
         self.refresh();
         if self.edition != edition {
@@ -388,7 +388,7 @@ impl<F: Facts> Engine<F> {
     }
 
     /// Has an entry's tally in memory, so that its votes are counted and missing ones asked for.
-    pub(crate) fn take_up(&mut self, sequence: u64) -> Result<(), F::Error> {
+    pub(crate) fn load_tally(&mut self, sequence: u64) -> Result<(), F::Error> {
         if self.tallies.contains_key(&sequence) {
             return Ok(());
         }
@@ -411,10 +411,10 @@ impl<F: Facts> Engine<F> {
     /// What `look` finds in the tally of a decided exchange's last round, where its leaf stands. Nothing if the ledger does not have it there any more.
     pub(super) fn look_up<T>(
         &mut self,
-        exchange: &Standing,
+        exchange: &ExchangeStatus,
         look: impl Fn(&Tally, usize) -> Option<T>,
     ) -> Result<Option<T>, F::Error> {
-        self.take_up(exchange.sequence)?;
+        self.load_tally(exchange.sequence)?;
         let tally = self.tallies.get(&exchange.sequence);
         Ok(tally.and_then(|tally| look(tally, tally.place_of(exchange)?)))
     }

@@ -15,13 +15,13 @@ use fairpost_proto::view::View;
 use fairpost_proto::vote::Certificate;
 
 use crate::ledger::tests::Memory;
-use crate::ledger::{Block, Exchange, Standing};
-use crate::messages::Received;
+use crate::ledger::{Block, Exchange, ExchangeStatus};
+use crate::messages::ReceivedVote;
 use crate::testing::World;
-use crate::witness::engine::{Closed, Facts, Write};
-use crate::witness::records::{Chosen, Held, Receipt, Stated, name};
-use crate::witness::rules::{Log, Refusal, Signed};
-use crate::witness::tally::{self, Counted, Leaves};
+use crate::witness::engine::{SigningDisabled, EngineInputs, Write};
+use crate::witness::records::{ChosenBallot, CertificateLocation, Receipt, StoredStatement, name};
+use crate::witness::rules::{Log, Refusal, PriorSignatures};
+use crate::witness::tally::{self, CountedVote, LeafSet};
 
 /// A rule that a run goes without, to see whether that is found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,20 +97,20 @@ impl Logs {
     }
 
     /// The newest entries of both logs, with all of their leaves.
-    pub(super) fn everything(&self) -> Vec<(Block, Leaves)> {
+    pub(super) fn everything(&self) -> Vec<(Block, LeafSet)> {
         let inner = self.0.borrow();
         let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
-        let all = |block: &Block| Leaves::of(block.leaves.len(), 0..block.leaves.len());
+        let all = |block: &Block| LeafSet::of(block.leaves.len(), 0..block.leaves.len());
         blocks.map(|block| (block.clone(), all(block))).collect()
     }
 
     /// Whose vote this is, and the leaves that it is for.
-    pub(super) fn read_vote(&self, received: &Received) -> (usize, Vec<Leaf>) {
+    pub(super) fn read_vote(&self, received: &ReceivedVote) -> (usize, Vec<Leaf>) {
         let (inner, vote) = (self.0.borrow(), received.vote.payload());
         let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
         let blocks = inner.logs.iter().filter_map(|log| log.ledger.blocks.get(vote.sequence as usize - 1));
         let leaves = blocks.filter_map(|block| {
-            let leaves = Leaves::parse(&received.leaves, block.leaves.len())?;
+            let leaves = LeafSet::parse(&received.leaves, block.leaves.len())?;
             let is_meant = block.log_root == vote.log_root && tally::root(block, &leaves) == vote.ballot;
             is_meant.then(|| chosen(block, &leaves).copied().collect())
         });
@@ -123,7 +123,7 @@ impl Logs {
     }
 }
 
-fn chosen<'b>(block: &'b Block, leaves: &Leaves) -> impl Iterator<Item = &'b Leaf> {
+fn chosen<'b>(block: &'b Block, leaves: &LeafSet) -> impl Iterator<Item = &'b Leaf> {
     (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
 }
 
@@ -134,12 +134,12 @@ pub(super) struct Disk {
     log: Option<Log>,
     voted: HashMap<(ExchangeId, Round), Digest>,
     /// By sequence: number, leaves, ballot and log.
-    ballots: BTreeMap<u64, (u64, Leaves, Digest, Digest)>,
-    votes: HashMap<(u64, Digest), Vec<Counted>>,
-    held: BTreeMap<(ExchangeId, Round), Held>,
+    ballots: BTreeMap<u64, (u64, LeafSet, Digest, Digest)>,
+    votes: HashMap<(u64, Digest), Vec<CountedVote>>,
+    held: BTreeMap<(ExchangeId, Round), CertificateLocation>,
     blocks: HashMap<(u64, Digest), Block>,
     promised: BTreeMap<ExchangeId, Round>,
-    stated: HashMap<(ExchangeId, Round), Stated>,
+    stated: HashMap<(ExchangeId, Round), StoredStatement>,
     acknowledged: HashMap<(ExchangeId, Round), (u64, Digest)>,
     quorums: HashMap<(ExchangeId, Round), Vec<Cose<Acknowledgement>>>,
     receipts: HashMap<ExchangeId, Receipt>,
@@ -177,7 +177,7 @@ impl Disk {
                     let block = tally.block();
                     let (sequence, entry) = (block.sequence, name(block));
                     for (place, leaf) in tally.fresh(certified) {
-                        let held = Held { round: leaf.round, sequence, entry, place: place as u32 };
+                        let held = CertificateLocation { round: leaf.round, sequence, entry, place: place as u32 };
                         self.held.insert((leaf.exchange, leaf.round), held);
                     }
                     self.votes.insert((sequence, entry), tally.shown().cloned().collect());
@@ -199,7 +199,7 @@ impl Disk {
             Write::Statement { exchange, round, stated, .. } => {
                 self.number += 1;
                 self.promised.insert(*exchange, *round);
-                self.stated.insert((*exchange, *round), Stated { number: self.number, ..stated.clone() });
+                self.stated.insert((*exchange, *round), StoredStatement { number: self.number, ..stated.clone() });
             }
             Write::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
         }
@@ -326,10 +326,10 @@ pub(super) enum Problem {
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error(transparent)]
-    Closed(#[from] Closed),
+    Closed(#[from] SigningDisabled),
 }
 
-impl Facts for Place {
+impl EngineInputs for Place {
     type Error = Problem;
 
     fn number(&self) -> Result<u64, Problem> {
@@ -353,22 +353,22 @@ impl Facts for Place {
         Ok(chose.filter(|_| !self.is(Mutant::Votes)))
     }
 
-    fn chosen(&self, block: &Block) -> Result<Option<Chosen>, Problem> {
+    fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Problem> {
         let held = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
         Ok(held.and_then(|(number, leaves, ballot, log)| {
             (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
-            Chosen::of(block, number, leaves, ballot, Some(log))
+            ChosenBallot::of(block, number, leaves, ballot, Some(log))
         }))
     }
 
-    fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<Signed, Problem> {
+    fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Problem> {
         let key = (*exchange, round);
-        let signed = self.disk(|disk| Signed {
+        let signed = self.disk(|disk| PriorSignatures {
             voted: disk.voted.get(&key).copied(),
             acknowledged: disk.acknowledged.get(&key).map(|(_, leaf)| *leaf),
             promised: disk.promised.get(exchange).copied(),
         });
-        Ok(Signed {
+        Ok(PriorSignatures {
             voted: signed.voted.filter(|_| !self.is(Mutant::Votes)),
             acknowledged: signed.acknowledged,
             promised: signed.promised.filter(|_| !self.is(Mutant::Promises)),
@@ -379,7 +379,7 @@ impl Facts for Place {
         Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
     }
 
-    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<Stated>, Problem> {
+    fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Problem> {
         Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
     }
 
@@ -387,11 +387,11 @@ impl Facts for Place {
         Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
     }
 
-    fn votes(&self, block: &Block) -> Result<Vec<Counted>, Problem> {
+    fn votes(&self, block: &Block) -> Result<Vec<CountedVote>, Problem> {
         Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
     }
 
-    fn vouchers(&self, _: &Block) -> Result<Vec<Counted>, Problem> {
+    fn checkpoint_votes(&self, _: &Block) -> Result<Vec<CountedVote>, Problem> {
         Ok(Vec::new())
     }
 
@@ -403,7 +403,7 @@ impl Facts for Place {
         Ok(self.disk(|disk| disk.quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
     }
 
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<Held>, Problem> {
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Problem> {
         let of = |disk: &mut Disk| {
             let all = disk.held.range((*exchange, Round::FIRST)..);
             all.take_while(|((held, _), _)| held == exchange).last().map(|(_, held)| *held)
@@ -411,7 +411,7 @@ impl Facts for Place {
         Ok(self.disk(of).filter(|_| !self.is(Mutant::Certificates)))
     }
 
-    fn handed(&self, _: &ExchangeId) -> Result<Option<Certificate>, Problem> {
+    fn received_bundle(&self, _: &ExchangeId) -> Result<Option<Certificate>, Problem> {
         Ok(None)
     }
 
@@ -440,11 +440,11 @@ impl Facts for Place {
         Ok(rounds.map(demand).collect())
     }
 
-    fn vouched(&self) -> u64 {
+    fn checkpoint(&self) -> u64 {
         self.disk(|disk| disk.vouched)
     }
 
-    fn left_in_vain(&self) -> Result<u64, Problem> {
+    fn unsuccessful_truncations(&self) -> Result<u64, Problem> {
         Ok(0)
     }
 
@@ -472,8 +472,8 @@ impl Facts for Place {
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<Standing>, Problem> {
-        Ok(self.rounds(exchange)?.last().map(Standing::from))
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Problem> {
+        Ok(self.rounds(exchange)?.last().map(ExchangeStatus::from))
     }
 
     fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<Exchange>, Problem> {

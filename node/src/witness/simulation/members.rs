@@ -12,9 +12,9 @@ use fairpost_proto::round::{Acknowledgement, Statement};
 
 use super::MEMBERS;
 use super::disk::{Disk, Logs, Mutant, Place};
-use crate::messages::Received;
+use crate::messages::ReceivedVote;
 use crate::testing::{World, after};
-use crate::witness::engine::{Added, Engine, Facts as _, Member, Message, Now, Past, Write};
+use crate::witness::engine::{AddVoteResult, Engine, EngineInputs as _, Member, Message, ClockReading, SignedHistory, Write};
 use crate::witness::records::{Receipt, SigningState};
 
 /// How many tallies may be incomplete.
@@ -30,12 +30,12 @@ pub(super) struct Parcel {
 
 #[derive(Clone)]
 enum Content {
-    Vote(Received),
+    Vote(ReceivedVote),
     Acknowledgement(Cose<Acknowledgement>),
 }
 
 impl Parcel {
-    pub(super) const fn vote(vote: Received) -> Self {
+    pub(super) const fn vote(vote: ReceivedVote) -> Self {
         Self { to: 0, from: 0, content: Content::Vote(vote) }
     }
 
@@ -50,7 +50,7 @@ pub(super) struct Post {
     parcels: Vec<Parcel>,
     known: HashSet<Digest>,
     /// By author: the vote, and its leaves.
-    votes: Vec<(usize, Received, Vec<Leaf>)>,
+    votes: Vec<(usize, ReceivedVote, Vec<Leaf>)>,
     /// By author: all statements that somebody was given.
     statements: Vec<(usize, Cose<Statement>)>,
     /// The highest number of a vote of each that has come to somebody, who may not have looked at it yet.
@@ -76,7 +76,7 @@ impl Post {
     }
 
     /// A vote was given, whether or not it will ever be sent.
-    fn record(&mut self, received: &Received) {
+    fn record(&mut self, received: &ReceivedVote) {
         if self.known.insert(Digest::of(received.vote.bytes())) {
             let (author, leaves) = self.logs.read_vote(received);
             self.votes.push((author, received.clone(), leaves));
@@ -141,7 +141,7 @@ pub(super) struct Honest {
     world: Arc<World>,
     index: usize,
     place: Place,
-    past: Past<Place>,
+    past: SignedHistory<Place>,
     engine: Engine<Place>,
     start: Instant,
     /// How far its clock is from the others', in milliseconds.
@@ -171,8 +171,8 @@ impl Honest {
             index: index as u16,
             identity: Arc::new(world.identities[index].clone()),
         };
-        let past = Past { member, facts: place.clone() };
-        let now = Now { instant: start, clock: after(0) };
+        let past = SignedHistory { member, facts: place.clone() };
+        let now = ClockReading { instant: start, clock: after(0) };
         let mut engine = Engine::new(past.clone(), SigningState::Open, INCOMPLETE, now);
         for other in (0..MEMBERS as u16).filter(|other| usize::from(*other) != index) {
             engine.hear(other, None).unwrap();
@@ -181,10 +181,10 @@ impl Honest {
         Self { world, index, place, past, engine, start, offset, next: 1, crash: None, before, asked }
     }
 
-    fn now(&self, clock: u64) -> Now {
+    fn now(&self, clock: u64) -> ClockReading {
         let time = after(0).millis().saturating_add(clock).saturating_add_signed(self.offset);
         let instant = self.start + Duration::from_millis(clock);
-        Now { instant, clock: Timestamp::from_millis(time).unwrap() }
+        ClockReading { instant, clock: Timestamp::from_millis(time).unwrap() }
     }
 
     /// Applies so many entries, and votes on all that it has; `crash` says after how many steps it loses its memory.
@@ -369,7 +369,7 @@ impl Honest {
                 let newest = post.arrived.entry(*received.vote.signer()).or_default();
                 *newest = received.vote.payload().number.max(*newest);
                 let sequence = received.vote.payload().sequence;
-                if self.engine.count(from, received).unwrap() == Added::New {
+                if self.engine.count(from, received).unwrap() == AddVoteResult::New {
                     self.engine.certify([sequence]);
                 }
             }

@@ -3,8 +3,8 @@
 use fairpost_proto::ids::KeyId;
 
 use super::{BLAMED, Error, Store, damaged};
-use crate::store::{Durability, Ops, Order};
-use crate::witness::blame::{Cleared, Kind, Record};
+use crate::store::{Durability, WriteOps, Order};
+use crate::witness::blame::{ClearedBlame, Kind, Record};
 
 /// In the place of a kind: when the member was last cleared.
 const CLEARED: u8 = 0xff;
@@ -16,10 +16,10 @@ pub(in crate::witness) enum Change<'a> {
     /// A member is not blamed for this any more.
     Remove(KeyId, Kind),
     /// A member was cleared.
-    Cleared(KeyId, &'a Cleared),
+    Cleared(KeyId, &'a ClearedBlame),
 }
 
-type Blamed = (Vec<Record>, Vec<(KeyId, Cleared)>);
+type Blamed = (Vec<Record>, Vec<(KeyId, ClearedBlame)>);
 
 impl Store {
     /// Everything that anybody is blamed for, and who was cleared.
@@ -30,7 +30,7 @@ impl Store {
             let (member, kind) = key.split_at_checked(32).ok_or_else(|| damaged("a blame record's key"))?;
             let member = KeyId::from_slice(member).ok_or_else(|| damaged("a blame record's key"))?;
             match kind {
-                [CLEARED] => cleared.push((member, Cleared::parse(&value)?)),
+                [CLEARED] => cleared.push((member, ClearedBlame::parse(&value)?)),
                 [kind] => {
                     let kind = Kind::from_code(*kind).ok_or_else(|| damaged("a blame record's kind"))?;
                     records.push(Record::parse(member, kind, &value)?);
@@ -43,7 +43,7 @@ impl Store {
 
     /// Makes these changes, synced and as a whole.
     pub(in crate::witness) async fn blame(&self, changes: &[Change<'_>]) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for change in changes {
             match change {
                 Change::Put(record) => {

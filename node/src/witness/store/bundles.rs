@@ -4,21 +4,21 @@ use fairpost_proto::entry::Demand;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::vote::Certificate;
 
-use super::left::{read_demand, write_demand};
+use super::truncated_forks::{read_demand, write_demand};
 use super::{ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, write_acknowledgements};
-use crate::store::{Durability, Ops, Order};
+use crate::store::{Durability, WriteOps, Order};
 use crate::witness::bundle::CertificateBundle;
 
 impl Store {
     /// The certificate of the highest round that was handed over for an exchange.
-    pub fn handed(&self, exchange: &ExchangeId) -> Result<Option<Certificate>, Error> {
+    pub fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<Certificate>, Error> {
         let mut handed = self.database.prefix(HANDED, exchange.as_bytes(), Order::Descending)?;
         let Some((_, value)) = handed.next().transpose()? else { return Ok(None) };
         Certificate::parse(&value).map(Some).map_err(|error| Error::Damaged(error.to_string()))
     }
 
     /// All exchanges for which a certificate was handed over. Only forks bring those about.
-    pub fn all_handed(&self) -> Result<Vec<ExchangeId>, Error> {
+    pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut all = Vec::new();
         for entry in self.database.range(HANDED, &[], None, Order::Ascending)? {
             all.extend(entry?.0.get(..32).and_then(ExchangeId::from_slice));
@@ -28,14 +28,14 @@ impl Store {
     }
 
     /// The evidence that came with certificates for an exchange.
-    pub fn handed_evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Error> {
+    pub fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Error> {
         let handed = self.database.prefix(HANDED_EVIDENCE, exchange.as_bytes(), Order::Ascending)?;
         handed.map(|entry| read_demand(&entry?.1)).collect()
     }
 
     /// Writes, synced and as a whole, what was handed over. There is one certificate for an exchange and round, so nothing else is replaced.
     pub async fn take_over(&self, all: &[CertificateBundle]) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for handed in all {
             let (leaf, Demand { verdict, nro, evidence }) = (handed.leaf(), handed.demand());
             let key = round_key(&leaf.exchange, leaf.round);

@@ -1,4 +1,4 @@
-//! What this server has [inherited](crate::epochs::closing) from the epoch before, and what it leaves to the next.
+//! What this server has [inherited](crate::epochs::state_transfer) from the epoch before, and what it leaves to the next.
 
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::entry::Demand;
@@ -8,11 +8,11 @@ use fairpost_proto::vote::Certificate;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::left::{left_key, write_demand};
+use super::truncated_forks::{left_key, write_demand};
 use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, Receipt, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
-use crate::store::{Durability, IdPage, Ops};
-use crate::witness::records::Inherited;
+use crate::store::{Durability, IdPage, WriteOps};
+use crate::witness::records::InheritedState;
 
 /// Before an exchange's id. A column of its own would keep released versions from opening the store.
 const INHERITED: &[u8] = b"inherited ";
@@ -20,7 +20,7 @@ const COMPLETE: &[u8] = b"closings complete";
 
 /// Inherited exchanges whose evidence is yet to be submitted.
 #[derive(Default)]
-pub(super) struct Arrivals {
+pub(super) struct PendingImports {
     exchanges: Mutex<Vec<ExchangeId>>,
     arrived: Notify,
 }
@@ -55,7 +55,7 @@ impl Store {
         Ok(self.database.exchange_ids(column, prefix, from)?)
     }
 
-    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<Inherited>, Error> {
+    pub fn inherited(&self, exchange: &ExchangeId) -> Result<Option<InheritedState>, Error> {
         let Some(bytes) = self.database.get(META, key(exchange))? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         reader.array_of("an inherited exchange", 4, "4")?;
@@ -64,7 +64,7 @@ impl Store {
         let certificate = reader.bytes_or_null()?.map(Certificate::parse).transpose();
         let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
         reader.finish()?;
-        Ok(Some(Inherited { since, is_blocked, voted, certificate }))
+        Ok(Some(InheritedState { since, is_blocked, voted, certificate }))
     }
 
     /// Writes, synced and as a whole, what an exchange brings from earlier epochs. Its evidence is submitted like
@@ -72,11 +72,11 @@ impl Store {
     pub async fn inherit(
         &self,
         exchange: &ExchangeId,
-        inherited: &Inherited,
+        inherited: &InheritedState,
         evidence: &[Demand],
         receipt: Option<Receipt>,
     ) -> Result<(), Error> {
-        let (Inherited { since, is_blocked, voted, certificate }, mut ops) = (inherited, Ops::new());
+        let (InheritedState { since, is_blocked, voted, certificate }, mut ops) = (inherited, WriteOps::new());
         let mut writer = Writer::new();
         writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
         writer.uint(voted.map_or(0, Round::get).into());
@@ -117,7 +117,7 @@ impl Store {
     }
 
     pub async fn put_completion(&self, (since, verdicts): (Timestamp, u64)) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, COMPLETE, Writer::new().array(2).uint(since.millis()).uint(verdicts).finish());
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }

@@ -17,15 +17,15 @@ use tempfile::TempDir;
 use tokio::sync::RwLock;
 
 use super::*;
-use crate::consensus::machine::{Committed, Machine as _};
+use crate::consensus::machine::{CommittedEntry, Machine as _};
 use crate::ledger::State;
 use crate::machine::LedgerMachine;
-use crate::members::{Called, Nobody};
-use crate::messages::{Answer, CertificateBundle, Gift, Given, NoShare, Received, TokenCopy};
-use crate::witness::collect::{self, Collector};
-use crate::witness::combine;
-use crate::witness::copies::{Handle as Copies, Service as Copying};
-use crate::witness::rounds::{self, Lead};
+use crate::members::{CallFuture, NoMembers};
+use crate::messages::{StatementReply, CertificateBundle, ShareOrToken, ShareReply, NoShare, ReceivedVote, TokenCopy};
+use crate::witness::collect_shares::{self, Collector};
+use crate::witness::combine_shares;
+use crate::witness::token_replication::{Handle as Copies, Service as Copying};
+use crate::witness::rounds::{self, LeaderAccess};
 
 pub(super) const MEMBERS: usize = 4;
 
@@ -108,7 +108,7 @@ impl Net {
 /// A member's log has this entry.
 pub(super) async fn commit(machine: &LedgerMachine, index: u64, entry: Bytes) -> Bytes {
     let position = Bytes::copy_from_slice(&index.to_be_bytes());
-    let committed = Committed { index, proposal: Some(entry), position, membership: None };
+    let committed = CommittedEntry { index, proposal: Some(entry), position, membership: None };
     machine.apply(vec![committed]).await.unwrap().remove(0)
 }
 
@@ -117,7 +117,7 @@ struct Sight {
     own: u16,
 }
 
-impl FirstSeen for Sight {
+impl RaftLogAccess for Sight {
     fn first_seen(&self, index: u64) -> Option<Timestamp> {
         let seen = self.net.seen.lock().get(index as usize - 1).copied()?;
         Some(if self.net.has(Fault::Late, self.own) { seen.plus(Span::from_seconds(11)) } else { seen })
@@ -127,7 +127,7 @@ impl FirstSeen for Sight {
         None
     }
 
-    fn set_back(&self) {
+    fn mark_rolled_back(&self) {
         panic!("nobody is rolled back here");
     }
 }
@@ -156,22 +156,22 @@ impl Link {
     }
 
     /// What this member gives instead of its share, if it lies.
-    fn lie(&self, member: u16, exchange: ExchangeId) -> Option<Result<Gift, NoShare>> {
+    fn lie(&self, member: u16, exchange: ExchangeId) -> Option<Result<ShareOrToken, NoShare>> {
         if self.net.has(Fault::Garbage, member) {
             return Some(Err(NoShare::Malformed { bytes: vec![7; 96], problem: "not a point".into() }));
         }
         if self.net.has(Fault::WrongToken, member) {
-            return Some(Ok(Gift::Token(self.world.token(&exchange, Verdict::Withdrawn))));
+            return Some(Ok(ShareOrToken::Token(self.world.token(&exchange, Verdict::Withdrawn))));
         }
         let cluster = self.world.view.cluster();
         let other = Message::Verdict { cluster, verdict: Verdict::Withdrawn, exchange };
         let share = self.world.shares[usize::from(member)].sign(&other);
-        self.net.has(Fault::WrongShare, member).then_some(Ok(Gift::Share(share)))
+        self.net.has(Fault::WrongShare, member).then_some(Ok(ShareOrToken::Share(share)))
     }
 }
 
 impl Members for Link {
-    fn cast(&self, votes: Vec<Received>) {
+    fn cast(&self, votes: Vec<ReceivedVote>) {
         self.others().for_each(|handle| handle.receive(self.own, votes.clone()));
     }
 
@@ -189,7 +189,7 @@ impl Members for Link {
         }
     }
 
-    fn newest(&self, member: u16) -> Called<Option<Vec<u8>>> {
+    fn newest(&self, member: u16) -> CallFuture<Option<Vec<u8>>> {
         let (handle, own) = (self.handle(member), self.own);
         Box::pin(async move { Ok(handle.ok_or("not reached")?.newest(own)) })
     }
@@ -204,7 +204,7 @@ impl Members for Link {
         })
     }
 
-    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> Called<Answer> {
+    fn statement(&self, member: u16, exchange: ExchangeId, round: Round) -> CallFuture<StatementReply> {
         self.net.asked_to_state.lock().push((self.own, member, Instant::now()));
         let (handle, net, world) = (self.handle(member), Arc::clone(&self.net), Arc::clone(&self.world));
         let hasty = net.has(Fault::Hasty, self.own);
@@ -221,11 +221,11 @@ impl Members for Link {
                 let (said, signer) = (statement.payload().clone(), *statement.signer());
                 statement = Signed::sign(said, signer, &world.identities[own]);
             }
-            Ok(Answer { statement, evidence: handle.evidence(&exchange).unwrap() })
+            Ok(StatementReply { statement, evidence: handle.evidence(&exchange).unwrap() })
         })
     }
 
-    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, Given> {
+    fn share(&self, member: u16, exchange: ExchangeId) -> BoxFuture<'static, ShareReply> {
         self.net.asked.lock().push((self.own, member, Instant::now()));
         let (handle, lie) = (self.handle(member), self.lie(member, exchange));
         let apart = self.net.has(Fault::Apart, member);
@@ -237,36 +237,36 @@ impl Members for Link {
             }
             let handle = handle.ok_or_else(|| none(&"not reached"))?;
             if let Some((verdict, token)) = handle.token(&exchange).map_err(|error| none(&error))? {
-                return Ok((verdict, Gift::Token(Token::parse(&token.to_bytes()).unwrap())));
+                return Ok((verdict, ShareOrToken::Token(Token::parse(&token.to_bytes()).unwrap())));
             }
             if apart {
                 return Err(NoShare::Nothing);
             }
             let decided = handle.certified(&exchange).await.map_err(|error| none(&error))?;
             let (verdict, share) = handle.share(&decided).map_err(|error| none(&error))?;
-            Ok((verdict, lie.unwrap_or(Ok(Gift::Share(share)))?))
+            Ok((verdict, lie.unwrap_or(Ok(ShareOrToken::Share(share)))?))
         })
     }
 
-    fn hand_over(&self, member: u16, handed: CertificateBundle) -> BoxFuture<'static, Given> {
+    fn hand_over(&self, member: u16, handed: CertificateBundle) -> BoxFuture<'static, ShareReply> {
         let exchange = handed.leaf().exchange;
         let (handle, lie) = (self.handle(member), self.lie(member, exchange));
         Box::pin(async move {
             let handle = handle.ok_or_else(|| none(&"not reached"))?;
             handle.take_over(handed).await.map_err(|error| none(&error))?;
             let (verdict, share) = handle.share_for(&exchange).map_err(|error| none(&error))?;
-            Ok((verdict, lie.unwrap_or(Ok(Gift::Share(share)))?))
+            Ok((verdict, lie.unwrap_or(Ok(ShareOrToken::Share(share)))?))
         })
     }
 
-    fn hand_in(&self, member: u16, copies: Vec<TokenCopy>) -> Called<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<TokenCopy>) -> CallFuture<()> {
         let (handle, own) = (self.copies(member), self.own);
         Box::pin(async move {
-            handle.ok_or("not reached")?.take_in(own, copies).map_err(|error| error.to_string())
+            handle.ok_or("not reached")?.ingest(own, copies).map_err(|error| error.to_string())
         })
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> Called<Vec<TokenCopy>> {
+    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<TokenCopy>> {
         let handle = self.copies(member);
         Box::pin(
             async move { handle.ok_or("not reached")?.held(&exchanges).map_err(|error| error.to_string()) },
@@ -278,7 +278,7 @@ fn none(error: &dyn std::fmt::Display) -> NoShare {
     NoShare::None(error.to_string())
 }
 
-impl Lead for Link {
+impl LeaderAccess for Link {
     fn leads(&self) -> bool {
         self.own == 0
     }
@@ -376,9 +376,9 @@ impl Cluster {
     }
 
     /// Waits until these members know that a quorum has signed the log up to this entry.
-    pub(super) async fn vouched(&self, members: Range<usize>, sequence: u64) {
+    pub(super) async fn checkpoint(&self, members: Range<usize>, sequence: u64) {
         let members = &self.members[members];
-        until("a quorum that vouches", || members.iter().all(|held| held.witness.vouched() == sequence))
+        until("a quorum that vouches", || members.iter().all(|held| held.witness.checkpoint() == sequence))
             .await;
     }
 
@@ -392,7 +392,7 @@ impl Cluster {
         &self,
         member: usize,
         exchange: &ExchangeId,
-    ) -> Result<Verdict, collect::Error> {
+    ) -> Result<Verdict, collect_shares::Error> {
         let token = tokio::time::timeout(WAIT, self.members[member].collector.token(exchange));
         let (exchange, token) = token.await.expect("a token in time")?;
         let token = Token::parse(&token.to_bytes()).unwrap();
@@ -407,7 +407,7 @@ impl Cluster {
         let settled = async {
             loop {
                 match self.token(member, exchange).await {
-                    Err(collect::Error::TooFew { .. }) => self.members[0].stuck.stuck(*exchange),
+                    Err(collect_shares::Error::TooFew { .. }) => self.members[0].stuck.stuck(*exchange),
                     token => return token.unwrap(),
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -439,19 +439,19 @@ async fn member(
     let ledger = world.ledger(folder.path());
     let Opened { store, share, state, .. } = open(folder.path(), world, index).await;
     let link = || Arc::new(Link { net: Arc::clone(net), world: Arc::clone(world), own });
-    let machine = LedgerMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(Nobody));
+    let machine = LedgerMachine::new(Arc::clone(&view), ledger.clone(), Arc::new(NoMembers));
     let (leave, back) = watch::channel(None);
     let around =
-        (Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn FirstSeen>, link() as Arc<dyn Members>);
+        (Arc::new(Sight { net: Arc::clone(net), own }) as Arc<dyn RaftLogAccess>, link() as Arc<dyn Members>);
     let (actor, witness, blaming) =
         witness(world, index, (store.clone(), share, state), &ledger, around, |options| {
-            options.signs = Signs::new(net.contradicted.subscribe(), machine.strange());
+            options.signs = ForkSignals::new(net.contradicted.subscribe(), machine.highest_conflict());
             options.back = leave;
             change(options);
         });
     tokio::spawn(blaming.run(stop.clone()));
     tokio::spawn(actor.run(stop));
-    let (combining, combiner) = combine::Service::new(Arc::clone(&view));
+    let (combining, combiner) = combine_shares::Service::new(Arc::clone(&view));
     tokio::spawn(combining.run());
     let (copying, copies) =
         Copying::new(Arc::clone(&view), own, ledger.clone(), witness.blame().clone(), link());

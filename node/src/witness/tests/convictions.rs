@@ -5,9 +5,9 @@ use fairpost_proto::leaf::Leaf;
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::vote::Vote;
 
-use super::alone::{Node, all, counted, idle};
+use super::single_member::{Node, all, counted, idle};
 use super::*;
-use crate::messages::Received;
+use crate::messages::ReceivedVote;
 use crate::witness::blame::Kind;
 
 fn blamed(node: &Node) -> Vec<(KeyId, Kind)> {
@@ -21,11 +21,11 @@ async fn two_votes_convict_their_author_and_a_forged_one_its_sender() {
     let said = *honest.vote.payload();
     let forged =
         Signed::sign(Vote { ballot: Digest::of(b"none"), ..said }, world.key(2), &world.identities[1]);
-    service.count(vec![(1, honest.clone()), (3, Received { vote: forged, ..honest.clone() })]).unwrap();
+    service.count(vec![(1, honest.clone()), (3, ReceivedVote { vote: forged, ..honest.clone() })]).unwrap();
     assert_eq!(blamed(&node), [(world.key(3), Kind::Vote)], "not the author, and not who is named");
     // What is said to be its leaves is another's word, and must not hide it.
     let other = world.sign(2, Vote { log_root: Digest::of(b"another log"), ..said });
-    let other = Received { vote: other, leaves: vec![0] };
+    let other = ReceivedVote { vote: other, leaves: vec![0] };
     service.count(vec![(1, other.clone()), (1, other), (1, honest)]).unwrap();
     let records = node.witness.blame().records();
     let roots = records.iter().find(|record| record.member == world.key(2)).unwrap();
@@ -47,11 +47,11 @@ async fn a_root_signed_elsewhere_convicts_whose_vote_is_here() {
         service.count(vec![(2, counted(&world, &second, 2, 2))]).unwrap();
         assert_eq!(blamed(&node), []);
         // In another log, entry 1 made it as long as entry 2 does here: with these leaves, or with others.
-        let Received { vote, leaves } = counted(&world, &first, 2, 1);
+        let ReceivedVote { vote, leaves } = counted(&world, &first, 2, 1);
         let (here, log_root) = (*vote.payload(), Digest::of(b"another log"));
         let ballot = if others { Digest::of(b"other leaves") } else { here.ballot };
         let vote = world.sign(2, Vote { log_size: second.log_size, log_root, ballot, ..here });
-        service.count(vec![(3, Received { vote, leaves })]).unwrap();
+        service.count(vec![(3, ReceivedVote { vote, leaves })]).unwrap();
         assert_eq!(blamed(&node), [(world.key(2), Kind::Roots)]);
         node.end(service).await;
     }

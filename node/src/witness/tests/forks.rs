@@ -7,10 +7,10 @@ use fairpost_proto::ids::{Digest, Span, Verdict};
 use super::cluster::{Cluster, Fault, MEMBERS, Member, commit};
 use super::*;
 use crate::api::peer;
-use crate::consensus::machine::{Applied, Records, Snapshots as _};
+use crate::consensus::machine::{AppliedPosition, Records, Snapshots as _};
 use crate::ledger::{Exchanges as _, State};
-use crate::witness::collect;
-use crate::witness::store::{Left, Receipt};
+use crate::witness::collect_shares;
+use crate::witness::store::{TruncatedEntry, Receipt};
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
@@ -48,11 +48,11 @@ impl Cluster {
 async fn who_is_alone_with_its_branch_goes_back_to_what_a_quorum_has_vouched_for() {
     let cluster = Cluster::start().await;
     cluster.order(1, Verdict::Released).await;
-    cluster.vouched(0..4, 1).await;
+    cluster.checkpoint(0..4, 1).await;
     cluster.fork(&[(&[0, 1, 2], (2, Verdict::Released)), (&[3], (2, Verdict::Withdrawn))]).await;
     assert_eq!(cluster.goes_back(3).await, 1);
-    cluster.vouched(0..3, 2).await;
-    assert!((0..3).all(|member| cluster.stays(member)) && cluster.members[3].witness.vouched() == 1);
+    cluster.checkpoint(0..3, 2).await;
+    assert!((0..3).all(|member| cluster.stays(member)) && cluster.members[3].witness.checkpoint() == 1);
     // It has voted on the second as well, and yet the log keeps what it takes to go back.
     cluster.voted(3).await;
     let done = |member: usize| cluster.members[member].witness.done_with().unwrap();
@@ -68,7 +68,7 @@ async fn who_has_nothing_decided_where_others_have_goes_back_as_well() {
     for lost in [false, true] {
         let cluster = Cluster::start().await;
         cluster.order(1, Verdict::Released).await;
-        cluster.vouched(0..4, 1).await;
+        cluster.checkpoint(0..4, 1).await;
         if lost {
             cluster.set(Fault::Lost, &[3]);
         }
@@ -80,7 +80,7 @@ async fn who_has_nothing_decided_where_others_have_goes_back_as_well() {
             cluster.fork(&[(&[0, 1, 2, 3], (3, Verdict::Released))]).await;
         }
         let last = cluster.members[0].ledger.state().sequence;
-        cluster.vouched(0..3, last).await;
+        cluster.checkpoint(0..3, last).await;
         cluster.set(Fault::Lost, &[]);
         assert_eq!(cluster.goes_back(3).await, 1);
     }
@@ -95,7 +95,7 @@ async fn where_no_branch_has_a_quorum_those_go_back_who_are_fewer() {
     assert_eq!(cluster.goes_back(3).await, 0);
     // Who stays would have gone by now: it sees what the other does as often.
     assert!((0..3).all(|member| cluster.stays(member)));
-    assert!((1..3).all(|member| cluster.members[member].witness.vouched() == 0), "two are no quorum");
+    assert!((1..3).all(|member| cluster.members[member].witness.checkpoint() == 0), "two are no quorum");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +115,7 @@ async fn an_entry_that_follows_nothing_here_shows_that_this_is_a_branch() {
     for ahead in [0, 1] {
         let cluster = Cluster::start().await;
         cluster.order(1, Verdict::Released).await;
-        cluster.vouched(0..4, 1).await;
+        cluster.checkpoint(0..4, 1).await;
         // In the second place of the log the others have an entry, and member 3 one that changes nothing; so what comes next
         // changes nothing there either.
         let state = cluster.members[3].ledger.state();
@@ -135,18 +135,18 @@ async fn an_entry_that_follows_nothing_here_shows_that_this_is_a_branch() {
 async fn who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back() {
     let cluster = Cluster::start().await;
     cluster.order(1, Verdict::Released).await;
-    cluster.vouched(0..4, 1).await;
+    cluster.checkpoint(0..4, 1).await;
     // What member 3 gets decides nothing, so it lacks no votes; and it hears none. What comes next the others' logs do not have any more.
     cluster.set(Fault::Lost, &[3]);
     cluster.fork(&[(&[0, 1, 2], (2, Verdict::Released)), (&[3], (1, Verdict::Withdrawn))]).await;
-    cluster.vouched(0..3, 2).await;
+    cluster.checkpoint(0..3, 2).await;
     cluster.set(Fault::Lost, &[]);
     let (machine, _) = cluster.net.machines.lock()[3].clone();
     let (feed, records) = Records::channel();
     // A snapshot's first record, the state: here of a ledger that is shorter.
     let state = [&[3][..], &State::empty().to_bytes()].concat();
     feed.try_send(Some(Bytes::from(state))).unwrap();
-    let refused = machine.stage(Applied::default(), records).await.err().expect("a fork");
+    let refused = machine.stage(AppliedPosition::default(), records).await.err().expect("a fork");
     assert!(refused.to_string().contains("fork detected"), "{refused}");
     assert_eq!(cluster.goes_back(3).await, 1);
     assert!((0..3).all(|member| cluster.stays(member)));
@@ -156,7 +156,7 @@ async fn who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back(
 async fn leave_behind(cluster: &Cluster) {
     cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released))]).await;
     let last = cluster.members[0].ledger.state().sequence;
-    cluster.vouched(0..3, last).await;
+    cluster.checkpoint(0..3, last).await;
     let late = Duration::from_millis(1500);
     let back = &mut cluster.members[3].back.clone();
     assert!(tokio::time::timeout(late, back.wait_for(Option::is_some)).await.is_err(), "it is only behind");
@@ -198,13 +198,13 @@ async fn who_went_back_and_goes_on_is_as_fast_the_next_time() {
     let store = &cluster.members[3].store;
     for times in 1..=3 {
         store.count_left().await.unwrap();
-        assert_eq!(store.left_in_vain().unwrap(), times);
+        assert_eq!(store.unsuccessful_truncations().unwrap(), times);
     }
     cluster.order(1, Verdict::Released).await;
-    cluster.vouched(3..4, 1).await;
-    assert_eq!((store.left_in_vain().unwrap(), store.times_left().unwrap()), (0, 3));
+    cluster.checkpoint(3..4, 1).await;
+    assert_eq!((store.unsuccessful_truncations().unwrap(), store.times_left().unwrap()), (0, 3));
     store.count_left().await.unwrap();
-    assert_eq!(store.left_in_vain().unwrap(), 1);
+    assert_eq!(store.unsuccessful_truncations().unwrap(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,7 +217,7 @@ async fn what_was_in_a_branch_that_was_left_is_still_there() {
         cluster.certified(&[3], exchange).await;
     }
     until("a vote of each", || (0..3).all(|member| witness.newest(member).is_some())).await;
-    let left = [(1, exchange), (2, withdrawn)].map(|(sequence, exchange)| Left {
+    let left = [(1, exchange), (2, withdrawn)].map(|(sequence, exchange)| TruncatedEntry {
         block: ledger.block(sequence).unwrap().unwrap(),
         seen: after(9),
         exchanges: ledger.rounds(&exchange).unwrap(),
@@ -309,7 +309,7 @@ async fn who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_ove
         cluster.set(Fault::Lost, &[0]);
         cluster.set(Fault::Apart, &[3]);
         let made = cluster.token(1, &exchange).await;
-        let held = store.handed(&exchange).unwrap().expect("the certificate, on disk");
+        let held = store.received_bundle(&exchange).unwrap().expect("the certificate, on disk");
         assert_eq!(held.leaf().verdict, Verdict::Released);
         let stands = ledger.standing(&exchange).unwrap().unwrap();
         assert_eq!(
@@ -319,7 +319,7 @@ async fn who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_ove
         );
         assert!(witness.evidence(&exchange).unwrap().contains(&cluster.world.command(1, Verdict::Released)));
         if promised {
-            assert!(matches!(made, Err(collect::Error::TooFew { needed: 3, found: 2 })), "{made:?}");
+            assert!(matches!(made, Err(collect_shares::Error::TooFew { needed: 3, found: 2 })), "{made:?}");
             continue;
         }
         assert_eq!(made.unwrap(), Verdict::Released);
@@ -329,8 +329,8 @@ async fn who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_ove
         assert_eq!(certificate.leaf(), held.leaf());
         // It goes when the ledger drops its own; the certificate stays.
         store.drop_signed(&[exchange], 1).await.unwrap();
-        assert_eq!(store.handed_evidence(&exchange).unwrap(), []);
-        assert!(store.handed(&exchange).unwrap().is_some());
+        assert_eq!(store.bundle_evidence(&exchange).unwrap(), []);
+        assert!(store.received_bundle(&exchange).unwrap().is_some());
     }
 }
 

@@ -8,17 +8,17 @@ use fairpost_proto::ids::Verdict;
 use fairpost_proto::leaf::Leaf;
 use futures::future::BoxFuture;
 
-use super::alone::{Node, all, counted, counted_for, idle};
+use super::single_member::{Node, all, counted, counted_for, idle};
 use super::*;
-use crate::consensus::machine::{Applied, Records, Snapshots as _};
-use crate::ledger::Claim;
+use crate::consensus::machine::{AppliedPosition, Records, Snapshots as _};
+use crate::ledger::ClaimedPosition;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{self, Block, Exchange, Exchanges as _, Rebuild, Root, State};
+use crate::ledger::{self, Block, Exchange, Exchanges as _, Rebuild, LogRoot, State};
 use crate::machine::LedgerMachine;
-use crate::messages::Received;
-use crate::witness::store::Left;
-use crate::witness::tally::{Leaves, Tally};
-use crate::witness::vouch;
+use crate::messages::ReceivedVote;
+use crate::witness::store::TruncatedEntry;
+use crate::witness::tally::{LeafSet, Tally};
+use crate::witness::checkpoint;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
@@ -28,22 +28,22 @@ async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
     let block = node.order(&world, 1).await;
     assert_eq!((block.sequence, block.leaves.len()), (2, 0));
     let touched = service.count(all(&world, &block)).unwrap();
-    assert_eq!(node.witness.vouched(), 0, "nothing is on disk");
+    assert_eq!(node.witness.checkpoint(), 0, "nothing is on disk");
     service.certify(touched).await.unwrap();
-    assert_eq!(node.witness.vouched(), 2);
+    assert_eq!(node.witness.checkpoint(), 2);
     // What a member signs later takes nothing from that.
     let longer = Block { log_size: block.log_size + 1, ..block.clone() };
     let touched = service.count(vec![(3, counted(&world, &longer, 3, 2))]).unwrap();
     assert_eq!(touched, BTreeSet::from([2]), "it counts");
     assert_eq!(signers(&world, &block, &node.witness.votes(2).unwrap()), BTreeSet::from([1, 2, 3]));
     node.end(service).await;
-    let stored = async |store: &Store| (store.vouched(), store.certificate(&block).unwrap().len());
+    let stored = async |store: &Store| (store.checkpoint(), store.certificate(&block).unwrap().len());
     assert_eq!(with_store(folder.path(), &world, stored).await, (2, 3));
 }
 
 /// Who has signed just the log that ends in this block, as these votes show.
-fn signers(world: &World, block: &Block, votes: &[Received]) -> BTreeSet<u16> {
-    vouch::signers(&world.view, &Root::from(block), votes)
+fn signers(world: &World, block: &Block, votes: &[ReceivedVote]) -> BTreeSet<u16> {
+    checkpoint::signers(&world.view, &LogRoot::from(block), votes)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,11 +63,11 @@ async fn who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this
         let touched = service.count(votes).unwrap();
         service.certify(touched).await.unwrap();
         let stored = service.shared.store().certificate(&block).unwrap();
-        let stored: Vec<Received> = stored.iter().map(Received::from).collect();
+        let stored: Vec<ReceivedVote> = stored.iter().map(ReceivedVote::from).collect();
         for votes in [stored, node.witness.votes(1).unwrap()] {
             assert_eq!(signers(&world, &block, &votes), BTreeSet::from([1, 2, 3]));
         }
-        assert_eq!((node.witness.vouched(), node.witness.is_certified(&exchange).unwrap()), (1, certified));
+        assert_eq!((node.witness.checkpoint(), node.witness.is_certified(&exchange).unwrap()), (1, certified));
     }
     // After a restart the later one counts, as before.
     let tally = service.shared.past.tally(block, true).unwrap();
@@ -76,15 +76,15 @@ async fn who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this
 }
 
 /// Others that have these votes, and have committed everything.
-struct All(Vec<Received>);
+struct All(Vec<ReceivedVote>);
 
 impl Members for All {
-    fn votes(&self, _: u64) -> BoxFuture<'static, Vec<Received>> {
+    fn votes(&self, _: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
         let votes = self.0.clone();
         Box::pin(async { votes })
     }
 
-    fn committed(&self, _: Claim) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: ClaimedPosition) -> BoxFuture<'static, usize> {
         Box::pin(async { 3 })
     }
 }
@@ -106,13 +106,13 @@ async fn who_has_taken_a_snapshot_can_show_that_the_log_is_vouched_for() {
     feed.try_send(None).unwrap();
     // As Raft writes it down: term, node and index.
     let position = [0, 0, block.index].map(u64::to_be_bytes).concat();
-    let applied = Applied { position: Some(Bytes::from(position)), membership: None };
+    let applied = AppliedPosition { position: Some(Bytes::from(position)), membership: None };
     let (view, vouchers) = (Arc::new(world.view.clone()), Arc::new(All(votes.to_vec())));
     let machine = LedgerMachine::new(view, node.ledger.clone(), vouchers);
     machine.stage(applied, records).await.unwrap().install().await.unwrap();
 
     assert_eq!((node.ledger.taken(), node.ledger.state().sequence), (1, 1));
-    let bytes = |votes: &[Received]| votes.iter().map(|held| held.vote.bytes().to_vec()).collect::<Vec<_>>();
+    let bytes = |votes: &[ReceivedVote]| votes.iter().map(|held| held.vote.bytes().to_vec()).collect::<Vec<_>>();
     assert_eq!(bytes(&node.witness.votes(1).unwrap()), bytes(&votes));
     drop((service, machine));
     node.close().await;
@@ -168,7 +168,7 @@ async fn no_share_rests_on_what_stood_in_the_same_place_of_another_ledger() {
 }
 
 /// A snapshot of another ledger, as it was read and checked.
-async fn stage(ledger: &Ledger, other: &LedgerMemory, world: &World) -> (store::Staging, State) {
+async fn stage(ledger: &Ledger, other: &LedgerMemory, world: &World) -> (store::StagingGeneration, State) {
     let retention = world.view.parameters().retention;
     let mut staging = ledger.stage().await.unwrap();
     let mut rebuild = Rebuild::toward(&other.state.to_bytes(), retention, after(20)).unwrap();
@@ -306,7 +306,7 @@ async fn a_certificate_is_stated_although_the_ledger_that_had_it_is_lost() {
     let block = certify_and_lose(folder.path(), &world).await;
     // In a branch the same log ended with an entry that decided nothing.
     let empty = Block { leaves: Vec::new(), ..block.clone() };
-    let left = Left {
+    let left = TruncatedEntry {
         block: empty,
         seen: after(10),
         exchanges: Vec::new(),
@@ -330,7 +330,7 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
         for (number, verdict) in [(2, Verdict::Refused), (1, Verdict::Withdrawn)].into_iter().skip(skipped) {
             other.order(&world, after(11), &[world.command(number, verdict)]);
         }
-        let certified = (Tally::new(other.blocks.last().unwrap().clone()), Leaves::of(1, [0]));
+        let certified = (Tally::new(other.blocks.last().unwrap().clone()), LeafSet::of(1, [0]));
         let put = async |store: &Store| store.put_certificates(&[certified]).await.unwrap();
         with_store(folder.path(), &world, put).await;
 
@@ -356,7 +356,7 @@ async fn votes_that_came_with_a_snapshot_are_not_taken_for_those_on_another_logs
     let (mut node, service) = Node::idle(folder.path(), &world).await;
     let (mut staging, state) = stage(&node.ledger, &other, &world).await;
     let votes = [1, 2, 3].map(|member| counted_for(&world, &block, member, 2, 1..2));
-    staging.put_vouchers(vouch::keep(&world.view, block, &votes));
+    staging.put_checkpoint_votes(checkpoint::keep(&world.view, block, &votes));
     staging.finish(None, None, state).await.unwrap().install().await.unwrap();
     assert_eq!((node.ledger.taken(), node.witness.votes(1).unwrap().len()), (1, 3));
 
@@ -382,7 +382,7 @@ async fn what_opened_a_round_is_kept_by_who_promises_the_next() {
                 let vote = counted_for(&world, &opened, member.into(), 1, 0..0);
                 node.witness.receive(member, vec![vote]);
             }
-            until("that a quorum has vouched for it", || node.witness.vouched() == 2).await;
+            until("that a quorum has vouched for it", || node.witness.checkpoint() == 2).await;
         }
         asked(&node.witness, &exchange, 3).await.unwrap();
         node.close().await;

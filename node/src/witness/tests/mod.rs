@@ -1,9 +1,9 @@
 //! The witness on real stores: one member by itself, and four in one process.
 
-mod alone;
+mod single_member;
 mod cluster;
 mod convictions;
-mod copies;
+mod token_replication;
 mod forks;
 mod ledgers;
 mod rounds;
@@ -24,10 +24,10 @@ use tokio::sync::watch;
 use super::actor::{Actor, Options};
 use super::rules::Refusal;
 use super::store::{SigningState, Store};
-use super::{Error, FirstSeen, Handle, Signs, blame};
+use super::{Error, RaftLogAccess, Handle, ForkSignals, blame};
 use crate::keys::ShareFile;
 use crate::members::Members;
-use crate::store::{self, Database, Ledger, Memory, Writer};
+use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
 use crate::testing::{WAIT, World, after, until};
 
 /// A member's witness store, and the share that it is bound to.
@@ -55,7 +55,7 @@ impl Files {
 
 /// Opens the store that a member has in this folder.
 pub(crate) async fn open(folder: &Path, world: &World, member: usize) -> Opened {
-    let database = Database::open(&folder.join("witness"), Store::COLUMNS, &Memory::new(8 << 20)).unwrap();
+    let database = Database::open(&folder.join("witness"), Store::COLUMNS, &MemoryBudget::new(8 << 20)).unwrap();
     let (writer, thread) =
         Writer::start(database.clone(), store::Store::Witness, |error| panic!("{error}")).unwrap();
     let (path, name) = (folder.join("share.toml"), format!("n{}", member + 1));
@@ -82,7 +82,7 @@ fn witness(
     member: usize,
     (store, share, state): (Store, ShareFile, SigningState),
     ledger: &Ledger,
-    (log, members): (Arc<dyn FirstSeen>, Arc<dyn Members>),
+    (log, members): (Arc<dyn RaftLogAccess>, Arc<dyn Members>),
     change: impl FnOnce(&mut Options),
 ) -> (Actor, Handle, blame::Service) {
     let options = blame::Options { trust: Arc::new(world.trust()), clock: || after(20) };
@@ -96,7 +96,7 @@ fn witness(
         log,
         members,
         blame,
-        signs: Signs::none(),
+        signs: ForkSignals::none(),
         back: watch::channel(None).0,
         clock: || after(20),
         incomplete: 4096,

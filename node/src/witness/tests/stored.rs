@@ -13,8 +13,8 @@ use crate::ledger::Block;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::store::Column;
 use crate::witness::rules;
-use crate::witness::store::{Chosen, Receipt, Stated, name};
-use crate::witness::tally::{Leaves, Tally};
+use crate::witness::store::{ChosenBallot, Receipt, StoredStatement, name};
+use crate::witness::tally::{LeafSet, Tally};
 
 /// A new store, in a folder that goes with what is given.
 async fn new(world: &World) -> (Store, tempfile::TempDir) {
@@ -31,7 +31,7 @@ fn decided(world: &World, verdict: Verdict) -> Block {
 
 /// The certificate of a block's only leaf.
 async fn certify(store: &Store, block: &Block) {
-    store.put_certificates(&[(Tally::new(block.clone()), Leaves::of(1, [0]))]).await.unwrap();
+    store.put_certificates(&[(Tally::new(block.clone()), LeafSet::of(1, [0]))]).await.unwrap();
 }
 
 #[tokio::test]
@@ -73,9 +73,9 @@ async fn a_choice_is_for_the_leaves_it_was_made_for() {
     let world = World::new();
     let (store, _folder) = new(&world).await;
     let (chosen, other) = (decided(&world, Verdict::Released), decided(&world, Verdict::Withdrawn));
-    let leaves = Leaves::of(1, [0]);
+    let leaves = LeafSet::of(1, [0]);
     store.choose(&[(chosen.clone(), leaves.clone())], &[]).await.unwrap();
-    assert_eq!(store.chosen(&chosen).unwrap(), Some(Chosen { number: 1, leaves }));
+    assert_eq!(store.chosen(&chosen).unwrap(), Some(ChosenBallot { number: 1, leaves }));
     assert_eq!(store.chosen(&other).unwrap(), None, "the same sequence, another block");
     let elsewhere = Block { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
     assert_eq!(store.chosen(&elsewhere).unwrap(), None, "the same leaves, another log");
@@ -142,9 +142,9 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
     let (store, _folder) = new(&world).await;
     let block = decided(&world, Verdict::Released);
     let (first, second) = (block.leaves[0], round(2));
-    store.choose(&[(block, Leaves::none(1))], &[]).await.unwrap();
+    store.choose(&[(block, LeafSet::none(1))], &[]).await.unwrap();
     let certificate = Some(world.certificate(first, &[0, 1, 2]));
-    let stated = Stated { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
+    let stated = StoredStatement { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
     assert_eq!(store.state(&first.exchange, second, stated, &[]).await.unwrap().number, 2);
     let leaf = Leaf { round: second, ..first };
     store.acknowledge(&[leaf]).await.unwrap();
@@ -152,7 +152,7 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
     let held = store.stated(&leaf.exchange, second).unwrap().unwrap();
     assert_eq!((held.number, held.receipt, held.clock), (2, Some(after(9)), after(12)));
     held.certificate.unwrap().check(&world.view).unwrap();
-    let expected = rules::Signed { voted: None, acknowledged: Some(leaf.hash()), promised: Some(second) };
+    let expected = rules::PriorSignatures { voted: None, acknowledged: Some(leaf.hash()), promised: Some(second) };
     assert_eq!(store.signed(&leaf.exchange, second).unwrap(), expected);
     assert_eq!(store.signed(&leaf.exchange, Round::FIRST).unwrap().acknowledged, None);
 }
@@ -179,7 +179,7 @@ async fn a_store_of_before_opens() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let before = Store::COLUMNS.iter().copied().filter(|column| column.name() != "newest");
     let before: Vec<Column> = before.collect();
-    drop(Database::open(&folder.path().join("witness"), &before, &Memory::new(8 << 20)).unwrap());
+    drop(Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap());
     let store = open(folder.path(), &world, 0).await.store;
     assert_eq!((store.newest(&world.key(1)), store.log().unwrap()), (None, None));
 }

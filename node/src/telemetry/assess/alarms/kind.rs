@@ -113,8 +113,8 @@ impl std::fmt::Display for Kind {
     }
 }
 
-/// The kind of what [`super::ailment`] says of a node.
-pub(super) const fn ailing(node: &Node) -> Kind {
+/// The kind of what [`super::node_problem`] says of a node.
+pub(super) const fn of_node_problem(node: &Node) -> Kind {
     match (&node.error, node.share) {
         (Some(_), _) => Kind::NoAnswer,
         (None, Some(Share::Bad)) => Kind::ShareBad,

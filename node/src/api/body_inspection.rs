@@ -1,0 +1,41 @@
+//! Bodies of requests and answers that are looked at as they pass.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use http_body::{Frame, SizeHint};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::Bytes;
+
+/// What comes next of a body.
+pub(super) type BodyPart = Poll<Option<Result<Frame<Bytes>, Status>>>;
+
+/// This body, each part of which goes through `see`, with whether it was the last. What `see` holds is there as long as the body.
+pub(super) fn seen(body: Body, see: impl FnMut(BodyPart, bool) -> BodyPart + Send + Unpin + 'static) -> Body {
+    Body::new(Seen { body, see })
+}
+
+struct Seen<F> {
+    body: Body,
+    see: F,
+}
+
+impl<F: FnMut(BodyPart, bool) -> BodyPart + Unpin> http_body::Body for Seen<F> {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> BodyPart {
+        let part = Pin::new(&mut self.body).poll_frame(context);
+        let is_last = self.body.is_end_stream();
+        (self.see)(part, is_last)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

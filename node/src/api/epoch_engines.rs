@@ -1,0 +1,173 @@
+//! The engines of this process, one for each epoch that runs here, and which of them a call is for.
+//!
+//! # Specification
+//!
+//! A call of a member or an operator goes to the epoch in its metadata ([`FOR_EPOCH`]). Without that it goes to the
+//! newest epoch at the port that it came to, which is what version 0.1.0-2 expects, or else to the newest of all.
+//!
+//! The metadata only routes: each engine checks its own gate and Raft group, and votes name their epoch.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use fairpost_api::FOR_EPOCH;
+use fairpost_api::tls::ConnectInfo;
+use futures::future::BoxFuture;
+use parking_lot::RwLock;
+use tokio::sync::watch;
+use tonic::body::Body;
+use tonic::codegen::http;
+use tonic::server::NamedService;
+use tonic::service::Routes;
+use tonic::{Request, Status};
+use tower::{Service, ServiceExt as _};
+
+use super::auth::Authenticator;
+use super::exchange::ExchangeService;
+use super::{audit, error};
+use crate::contact::RequestCoordinator;
+use crate::epochs::joining::JoiningServer;
+use crate::epochs::change_driver::ChangeDriver;
+use crate::telemetry::Gauges;
+
+/// An engine whose epoch has begun.
+pub struct ActiveEngine {
+    pub port: u16,
+    pub gate: Authenticator,
+    pub contact: RequestCoordinator,
+    pub member: Arc<ChangeDriver>,
+    pub exchange: ExchangeService,
+    pub audit: audit::AuditSource,
+    /// The services that exist once for each epoch.
+    pub routes: Routes,
+    pub gauges: Gauges,
+}
+
+impl ActiveEngine {
+    pub fn epoch(&self) -> u32 {
+        self.contact.view.epoch()
+    }
+}
+
+/// An epoch that has not begun here.
+#[derive(Clone)]
+pub struct PendingEpoch {
+    pub port: u16,
+    pub gate: Authenticator,
+    /// None for a new member that has not been given its change yet.
+    pub joining: Option<JoiningServer>,
+    /// Set when what it waits for is on disk.
+    pub done: watch::Sender<bool>,
+}
+
+/// Clones are the same.
+#[derive(Clone, Default)]
+pub struct Engines(Arc<RwLock<All>>);
+
+#[derive(Default)]
+struct All {
+    serving: BTreeMap<u32, Arc<ActiveEngine>>,
+    pending: Option<PendingEpoch>,
+}
+
+pub(super) fn not_begun() -> Status {
+    error::unavailable("this server's epoch (cluster configuration) has not begun yet")
+}
+
+/// The epoch that a call names.
+pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Status> {
+    let parse = |value: &http::HeaderValue| value.to_str().ok()?.parse().ok();
+    let malformed =
+        || error::bad_field("epoch", "malformed", format!("{FOR_EPOCH} must be an epoch number"));
+    headers.get(FOR_EPOCH).map(|value| parse(value).ok_or_else(malformed)).transpose()
+}
+
+impl Engines {
+    pub fn add(&self, serving: Arc<ActiveEngine>) {
+        self.0.write().serving.insert(serving.epoch(), serving);
+    }
+
+    pub fn remove(&self, epoch: u32) {
+        self.0.write().serving.remove(&epoch);
+    }
+
+    pub fn set_pending(&self, pending: Option<PendingEpoch>) {
+        self.0.write().pending = pending;
+    }
+
+    pub fn pending(&self) -> Option<PendingEpoch> {
+        self.0.read().pending.clone()
+    }
+
+    pub fn get(&self, epoch: u32) -> Option<Arc<ActiveEngine>> {
+        self.0.read().serving.get(&epoch).cloned()
+    }
+
+    pub fn newest(&self) -> Option<Arc<ActiveEngine>> {
+        self.0.read().serving.values().next_back().cloned()
+    }
+
+    /// The newest first.
+    pub fn all(&self) -> Vec<Arc<ActiveEngine>> {
+        self.0.read().serving.values().rev().cloned().collect()
+    }
+
+    /// The engine that this call is for.
+    pub(super) fn of<T>(&self, request: &Request<T>) -> Result<Arc<ActiveEngine>, Status> {
+        self.select(request.metadata().as_ref(), request.extensions())
+    }
+
+    fn select(
+        &self,
+        headers: &http::HeaderMap,
+        extensions: &http::Extensions,
+    ) -> Result<Arc<ActiveEngine>, Status> {
+        if let Some(epoch) = named_epoch(headers)? {
+            return self
+                .get(epoch)
+                .ok_or_else(|| error::unavailable(format!("epoch {epoch} is not running on this server")));
+        }
+        let port = extensions.get::<ConnectInfo>().map(|info| info.connection.port());
+        let all = self.0.read();
+        let is_pending = all.pending.as_ref().is_some_and(|pending| Some(pending.port) == port);
+        let at_port = all.serving.values().rfind(|serving| Some(serving.port) == port);
+        at_port.or(all.serving.values().next_back().filter(|_| !is_pending)).cloned().ok_or_else(not_begun)
+    }
+
+    /// A service with the name of `S`, which passes each call to its engine.
+    pub fn service<S>(&self) -> PerEpochService<S> {
+        PerEpochService(self.clone(), PhantomData)
+    }
+}
+
+pub struct PerEpochService<S>(Engines, PhantomData<fn() -> S>);
+
+impl<S> Clone for PerEpochService<S> {
+    fn clone(&self) -> Self {
+        self.0.service()
+    }
+}
+
+impl<S: NamedService> NamedService for PerEpochService<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<http::Request<Body>> for PerEpochService<S> {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        match self.0.select(request.headers(), request.extensions()) {
+            Ok(engine) => Box::pin(engine.gauges.scope(engine.routes.clone().oneshot(request))),
+            Err(status) => Box::pin(std::future::ready(Ok(status.into_http()))),
+        }
+    }
+}

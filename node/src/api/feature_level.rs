@@ -1,0 +1,42 @@
+//! Raising the cluster's level.
+
+use std::time::Duration;
+
+use fairpost_api::v1::command_result::Kind;
+use fairpost_proto::entry::Command;
+use fairpost_proto::level::Level;
+use fairpost_proto::upgrade::ApprovedUpgrade;
+use tokio::time::timeout;
+use tonic::Status;
+use tracing::debug;
+
+use super::contact::RequestCoordinator;
+use super::error;
+
+/// How long to wait before an upgrade is handed in again.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// Has the upgrade ordered until the ledger has it, for as long as the caller waits; gives the cluster's level then.
+pub(super) async fn raise(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<Level, Status> {
+    let (view, ledger) = (&contact.view, &contact.ledger);
+    let agreed = ApprovedUpgrade::parse(&approved).and_then(|approved| approved.agreed(view));
+    let wanted = agreed.map_err(|fault| error::bad_field("upgrade", "invalid", fault.to_string()))?;
+    let command = Command::Upgrade(approved);
+    while ledger.level(view) < wanted {
+        match contact.submit_command(&command).await {
+            Ok(result) if result.kind() == Kind::Decided => {
+                // It is in the leader's ledger, and comes here next.
+                let mut here = ledger.watch();
+                let _ = timeout(RETRY, here.wait_for(|last| *last >= result.sequence)).await;
+            }
+            Ok(result) if result.kind() == Kind::Invalid => {
+                return Err(error::precondition("not_raised", result.reason, &[]));
+            }
+            other => {
+                debug!(?other, "failed to commit the upgrade to the Raft log; retrying");
+                contact.consensus.leader_changed(RETRY).await;
+            }
+        }
+    }
+    Ok(ledger.level(view))
+}

@@ -1,0 +1,160 @@
+//! What comes from leaders: entries and heartbeats, past the guard and to Raft.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use openraft::EntryPayload;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::apply_backlog;
+use super::equivocation::{self, EquivocationCallback};
+use super::guard;
+use super::handle::{Handle, Refusal, in_turn};
+use super::message::{self, AppendRequest, AppendResponse, MessageHeader};
+use super::types::Vote;
+
+/// How many entries wait to be looked at.
+const SHOWN: usize = 16;
+
+impl Handle {
+    /// Answers entries, or a heartbeat, that the member `from` has proved to have sent.
+    ///
+    /// # Errors
+    ///
+    /// If the message is refused, or Raft has stopped.
+    pub async fn append_entries(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
+        let (front, request) = MessageHeader::split(request)?;
+        let mut request: AppendRequest = message::decode(request)?;
+        guard::check_append(from, &request).map_err(|broken| self.broken(&request.vote, broken, None))?;
+        self.inner().grants.check(&request.vote, &front.shown)?;
+        self.inner().doubts.check_leader(from, request.vote.leader_id.term)?;
+        self.hear_leader(request.vote);
+        for entry in &request.entries {
+            if let EntryPayload::Membership(found) = &entry.payload {
+                let checked = self.inner().grants.check_members(found);
+                checked.map_err(|broken| self.broken(&request.vote, broken, None))?;
+            }
+        }
+        if self.raft().server_metrics().borrow().vote > request.vote {
+            // Raft answers that there is a later vote, whatever comes with this one: that much work is not done for it.
+            request.entries.clear();
+        }
+        let signed = self.inner().grants.check_heads(&request);
+        signed.map_err(|broken| self.broken(&request.vote, broken, None))?;
+        self.compare(&request);
+        self.inner().clocks.heard(from, front.time, None);
+        let answer = loop {
+            let (next, rest) = self.fitted(request).await?;
+            let answer = self.append(from, next).await?;
+            match rest {
+                Some(rest) if matches!(answer, AppendResponse::Success) => request = rest,
+                _ => break answer,
+            }
+            self.applied_more().await;
+        };
+        self.answer(&answer, Bytes::new())
+    }
+
+    /// A leader has spoken: it is heard, though what it says may be refused.
+    fn hear_leader(&self, leader: Vote) {
+        self.inner().backoff.lock().hear(leader, Instant::now());
+        self.inner().unheard.send_if_modified(|unheard| unheard.take().is_some());
+    }
+
+    /// What of a leader's message is for Raft now, and what has to wait until more is applied: its entries, or nothing. Then Raft hears of the
+    /// leader, and of what is committed, without them.
+    async fn fitted(&self, request: AppendRequest) -> Result<(AppendRequest, Option<AppendRequest>), Refusal> {
+        if request.entries.is_empty() {
+            return Ok((request, None));
+        }
+        let (_, committed) = self.standing().await?;
+        let applied = self.raft().data_metrics().borrow().last_applied;
+        if self.inner().backlog.has_room(applied.map(|applied| applied.index)) || applied >= committed {
+            return Ok((request, None));
+        }
+        let (vote, prev_log_id, leader_commit) = (request.vote, request.prev_log_id, request.leader_commit);
+        Ok((AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit }, Some(request)))
+    }
+
+    /// Returns when more is applied; at the latest when the leader should be heard again.
+    async fn applied_more(&self) {
+        let mut applied = self.raft().data_metrics();
+        let before = applied.borrow_and_update().last_applied;
+        let more = applied.wait_for(|now| now.last_applied > before);
+        let _ = timeout(self.options().heartbeat, more).await;
+    }
+
+    /// Has Raft take a leader's message that all other rules let through.
+    async fn append(&self, from: u64, request: AppendRequest) -> Result<AppendResponse, Refusal> {
+        // Nothing more is committed between the comparison and Raft, as by a snapshot.
+        let turn = self.inner().appending.lock().await;
+        let (_, committed) = self.standing().await?;
+        guard::check_history(committed.as_ref(), &request).map_err(|broken| {
+            self.contradict(true);
+            self.broken(&request.vote, broken, committed.as_ref())
+        })?;
+        guard::check_times(&request, self.inner().clocks.latest())?;
+        self.show(&request);
+        // A bare heartbeat says nothing of the log.
+        let of_log = request.prev_log_id.is_some() || !request.entries.is_empty();
+        let last = request.entries.last().map(|entry| (entry.log_id.index, apply_backlog::size(&request.entries)));
+        let answer = in_turn(Some(turn), Box::pin(self.raft().append_entries(request))).await;
+        if !matches!(answer, Ok(AppendResponse::HigherVote(_))) {
+            self.inner().doubts.led(from);
+        }
+        if matches!(answer, Ok(AppendResponse::Success | AppendResponse::PartialSuccess(_))) {
+            if let Some((last, bytes)) = last {
+                self.inner().backlog.add(last, bytes);
+            }
+            if of_log {
+                self.contradict(false);
+            }
+        }
+        answer.map_err(|error| Refusal::Fatal(error.to_string()))
+    }
+
+    fn contradict(&self, now: bool) {
+        self.inner().contradicted.send_if_modified(|before| std::mem::replace(before, now) != now);
+    }
+
+    /// Whether a leader that a majority elected sends what contradicts what is committed here, and nothing else since.
+    pub fn watch_contradicted(&self) -> watch::Receiver<bool> {
+        self.inner().contradicted.subscribe()
+    }
+
+    /// Has whoever wants to know told of a leader that stamped two entries for one term and sequence.
+    fn compare(&self, request: &AppendRequest) {
+        let Some(told) = self.inner().told.get() else { return };
+        match equivocation::find(self.log(), &request.entries) {
+            Ok(Some(both)) => told(both),
+            Ok(None) => {}
+            // Raft reads the log itself, and stops if it can't.
+            Err(error) => warn!(%error, "failed to compare incoming entries with the Raft log"),
+        }
+    }
+
+    /// Shows the entries to whoever wants to see them, if that is fast enough.
+    fn show(&self, request: &AppendRequest) {
+        let Some(shown) = self.inner().shown.get() else { return };
+        for entry in &request.entries {
+            if let EntryPayload::Normal(proposal) = &entry.payload {
+                let _ = shown.try_send(proposal.0.clone());
+            }
+        }
+    }
+
+    /// The entries that leaders send from now on, as they come, committed or not: some are left out where they come faster than
+    /// they are taken. Only the first call gets any.
+    pub fn watch_entries(&self) -> mpsc::Receiver<Bytes> {
+        let (sender, entries) = mpsc::channel(SHOWN);
+        let _ = self.inner().shown.set(sender);
+        entries
+    }
+
+    /// From now on `told` hears of two entries of a leader for one term and sequence; only the first call counts.
+    pub fn on_equivocation(&self, told: EquivocationCallback) {
+        let _ = self.inner().told.set(told);
+    }
+}

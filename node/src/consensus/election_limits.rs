@@ -1,0 +1,194 @@
+//! How often one member may bring about an election.
+//!
+//! # Specification
+//!
+//! In Raft whoever names a later term ends the present one: in a candidate's call, and in an answer to a leader or to a candidate. A
+//! member that does so again and again would keep the others electing. Therefore:
+//!
+//! - *Claims.* An answer that names a later term is believed if it is borne out: `f + 1` members, so an honest one, have
+//!   named that term or a later one. A member alone is believed as well, because it may be one that was cut off and has called
+//!   elections meanwhile, and takes part again only in a term after its own; but at once only the first time, and then
+//!   after pauses that double. An election breaks off a snapshot that this node sends, and the next leader begins anew: so meanwhile they
+//!   double much further, until there is time for it. But not where leaders were dropped lately: it may be this member that the others lack.
+//! - *Candidates.* A member is given its first vote at once, and its next ones after pauses that double, until another member has led, or
+//!   for long it has not called. To have led is no credit for itself: else it could be elected and
+//!   fall silent, again and again. The pauses of different voters run apart, and where so many members are down that all others have to
+//!   vote alike they would not meet for minutes. So a candidate that was refused shows the grants that it got in this term, and with
+//!   `f + 1`, so an honest member's, it gets the vote (`vote_grants`).
+//!
+//! # Guarantees
+//!
+//! One member alone brings about at most one election in each of the longest pauses, [`LONGEST`] elections' time for claims
+//! (test `a_liar_is_believed_ever_more_seldom`), or [`UNDISTURBED`] while a snapshot is sent (test
+//! `a_liar_leaves_time_for_a_snapshot`); and each voter by itself finds it due once in [`TURN`] elections' time
+//! (test `a_candidate_that_calls_too_often_waits`): without one that does, nobody votes for it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// The first pause after a claim was believed, in times of the longest election.
+const FIRST: u32 = 4;
+/// The longest such pause.
+const LONGEST: u32 = 32;
+/// The longest such pause while a snapshot is sent: more than an hour by default.
+const UNDISTURBED: u32 = 4096;
+/// After so many times the longest election since a claim was believed a member counts as one that made none. Sooner, a liar would
+/// only have to wait for that.
+const FORGIVEN: u32 = 4 * UNDISTURBED;
+/// The longest pause of a candidate. Each vote restarts the voter's election timeout, so this has to be longer.
+const TURN: u32 = 2 * super::backoff::MAX_FACTOR;
+/// After so many times the longest election without a call a member counts as one that made none.
+const FORGOTTEN: u32 = 128;
+
+/// A term, and who would lead in it.
+pub(super) type Term = (u64, u64);
+
+struct Claimed {
+    highest: Term,
+    /// When it was believed alone, and for how long after that it isn't.
+    believed: Option<(Instant, Duration)>,
+}
+
+/// What members have answered about later terms.
+pub(super) struct HigherTermReports {
+    faulty: usize,
+    election: Duration,
+    members: BTreeMap<u64, Claimed>,
+}
+
+impl HigherTermReports {
+    /// Where so many members may be compromised, and an election takes at most so long to be called.
+    pub(super) const fn new(faulty: usize, election: Duration) -> Self {
+        Self { faulty, election, members: BTreeMap::new() }
+    }
+
+    /// Whether to believe this member that there was such a term, later than this node's, which an election `disturbs` or not.
+    pub(super) fn accept_term(&mut self, member: u64, term: Term, disturbs: bool, now: Instant) -> bool {
+        let claimed = self.members.entry(member).or_insert(Claimed { highest: term, believed: None });
+        claimed.highest = claimed.highest.max(term);
+        if self.members.values().filter(|claimed| claimed.highest >= term).count() > self.faulty {
+            return true;
+        }
+        let election = self.election;
+        let longest = election * if disturbs { UNDISTURBED } else { LONGEST };
+        let Some(claimed) = self.members.get_mut(&member) else { return false };
+        let pause = match claimed.believed {
+            Some((at, pause)) if now < at + pause.min(longest) => return false,
+            Some((at, pause)) if now < at + election * FORGIVEN => (pause * 2).min(election * UNDISTURBED),
+            _ => election * FIRST,
+        };
+        claimed.believed = Some((now, pause));
+        true
+    }
+}
+
+/// Who was given votes lately.
+pub(super) struct CandidateLimiter {
+    /// The shortest and the longest time after which an election is called.
+    election: (Duration, Duration),
+    /// How often, and when last.
+    given: BTreeMap<u64, (u32, Instant)>,
+}
+
+impl CandidateLimiter {
+    /// Where an honest candidate calls again after times between these.
+    pub(super) const fn new(shortest: Duration, longest: Duration) -> Self {
+        Self { election: (shortest, longest), given: BTreeMap::new() }
+    }
+
+    /// Whether this member may be given a vote in a new term; else, how long it has to wait.
+    pub(super) fn check(&self, member: u64, now: Instant) -> Result<(), Duration> {
+        let (shortest, longest) = self.election;
+        let Some((times, at)) = self.counted(member, now) else { return Ok(()) };
+        // An honest one never meets the first pause.
+        let pause = (shortest / 2 * (1 << (times - 1).min(16))).min(longest * TURN);
+        let left = (at + pause).saturating_duration_since(now);
+        if left.is_zero() { Ok(()) } else { Err(left) }
+    }
+
+    pub(super) fn given(&mut self, member: u64, now: Instant) {
+        let times = self.counted(member, now).map_or(0, |(times, _)| times);
+        self.given.insert(member, (times.saturating_add(1), now));
+    }
+
+    pub(super) fn led(&mut self, leader: u64) {
+        self.given.retain(|member, _| *member == leader);
+    }
+
+    fn counted(&self, member: u64, now: Instant) -> Option<(u32, Instant)> {
+        let (_, longest) = self.election;
+        self.given.get(&member).copied().filter(|(_, at)| now < *at + longest * FORGOTTEN)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ELECTION: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn what_f_plus_one_say_is_believed_at_once() {
+        let (mut claims, now) = (HigherTermReports::new(1, ELECTION), Instant::now());
+        assert!(claims.accept_term(2, (900, 2), false, now), "its first");
+        assert!(!claims.accept_term(2, (901, 2), false, now), "it alone, again");
+        assert!(claims.accept_term(3, (7, 4), false, now));
+        assert!(claims.accept_term(3, (8, 4), false, now), "two: there was such a term");
+        assert!(!claims.accept_term(2, (902, 2), false, now), "nobody else knows of it");
+        assert!(HigherTermReports::new(0, ELECTION).accept_term(2, (1, 1), false, now), "where nobody lies");
+    }
+
+    /// After which seconds a member is believed that claims a later term each second from `first` to `last`.
+    fn believed(claims: &mut HigherTermReports, start: Instant, [first, last]: [u32; 2], disturbs: bool) -> Vec<u32> {
+        let believe = |second: &u32| {
+            let now = start + ELECTION * *second;
+            claims.accept_term(2, (u64::from(*second), 2), disturbs, now)
+        };
+        (first..=last).filter(believe).collect()
+    }
+
+    #[test]
+    fn a_liar_is_believed_ever_more_seldom() {
+        let (mut claims, start) = (HigherTermReports::new(1, ELECTION), Instant::now());
+        let seconds = believed(&mut claims, start, [0, 150], false);
+        assert_eq!(seconds, [0, 4, 12, 28, 60, 92, 124]);
+        // Who is away for long was perhaps not lying.
+        let later = 124 + FORGIVEN;
+        assert_eq!(believed(&mut claims, start, [later, later + FIRST], false), [later, later + FIRST]);
+    }
+
+    #[test]
+    fn a_liar_leaves_time_for_a_snapshot() {
+        let (mut claims, start) = (HigherTermReports::new(1, ELECTION), Instant::now());
+        let seconds = believed(&mut claims, start, [0, 13_000], true);
+        // After an hour there are more than twenty minutes between, and soon more than an hour.
+        assert_eq!(seconds, [0, 4, 12, 28, 60, 124, 252, 508, 1020, 2044, 4092, 8188, 12_284]);
+        // Where nothing is sent it takes no longer than ever; and then the next snapshot has its time at once.
+        assert_eq!(believed(&mut claims, start, [13_001, 13_040], false), [13_001, 13_033]);
+        assert!(believed(&mut claims, start, [13_041, 17_128], true).is_empty());
+    }
+
+    #[test]
+    fn a_candidate_that_calls_too_often_waits() {
+        let (mut candidates, start) = (CandidateLimiter::new(ELECTION / 2, ELECTION), Instant::now());
+        let mut given = Vec::new();
+        for hundredth in 0..5000_u32 {
+            let now = start + ELECTION / 100 * hundredth;
+            if candidates.check(2, now).is_ok() {
+                candidates.given(2, now);
+                given.push(hundredth);
+                assert!(candidates.check(3, now).is_ok(), "others don't");
+            }
+            // That it led is no credit to it.
+            candidates.led(2);
+        }
+        assert_eq!(given, [0, 25, 75, 175, 375, 775, 1575, 3175, 4775]);
+        let now = start + ELECTION * 50;
+        assert!(candidates.check(2, now).is_err());
+        candidates.led(3);
+        assert_eq!(candidates.check(2, now), Ok(()), "another one leads");
+        candidates.given(2, now);
+        candidates.given(2, now);
+        assert_eq!(candidates.check(2, now + ELECTION * FORGOTTEN), Ok(()), "long ago");
+    }
+}

@@ -1,0 +1,313 @@
+//! This node's doubts in the other members: what [`suspicion`](super::suspicion) and [`election_limits`](super::election_limits) are told and
+//! asked, with clock and keys.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::suspicion;
+use openraft::ServerState;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::{debug, info, warn};
+
+use super::vote_grants::Electorate;
+use super::guard::Violation;
+use super::handle::Handle;
+use super::metrics;
+use super::election_limits::{CandidateLimiter, HigherTermReports};
+use super::suspicion::{BanReason, Suspicions};
+use super::types::{LogId, Vote};
+
+/// The most suspicions that are taken at a time: more than any view has members.
+pub const MAX_SUSPICIONS: usize = 64;
+
+struct Inner {
+    own: u64,
+    electorate: Electorate,
+    known: Mutex<Suspicions>,
+    candidates: Mutex<CandidateLimiter>,
+    claims: Mutex<HigherTermReports>,
+    news: watch::Sender<()>,
+}
+
+/// What this node holds of the others. Clones are the same.
+#[derive(Clone)]
+pub(super) struct FailureDetector(Arc<Inner>);
+
+impl FailureDetector {
+    /// Of node `own`, where elections are called after times between these.
+    pub(super) fn new(own: u64, electorate: Electorate, shortest: Duration, longest: Duration) -> Self {
+        let faulty = electorate.faulty();
+        Self(Arc::new(Inner {
+            own,
+            electorate,
+            known: Mutex::new(Suspicions::new(faulty, longest)),
+            candidates: Mutex::new(CandidateLimiter::new(shortest, longest)),
+            claims: Mutex::new(HigherTermReports::new(faulty, longest)),
+            news: watch::Sender::new(()),
+        }))
+    }
+
+    /// Whether to take anything from this leader, which was elected.
+    pub(super) fn check_leader(&self, leader: u64, term: u64) -> Result<(), Violation> {
+        let own = leader == self.0.own;
+        let mut known = self.0.known.lock();
+        let before = known.drops();
+        let checked = known.check_leader(leader, term, !own, Instant::now());
+        let dropped = known.drops() > before;
+        drop(known);
+        if dropped {
+            metrics::leader_replaced();
+            warn!(leader, term, "too many members suspect the leader of being faulty: no longer following it in this term");
+        }
+        checked.map_err(|doubt| refused(leader, term, doubt))
+    }
+
+    /// Whether the leader of this term would be refused.
+    pub(super) fn is_opposed(&self, leader: u64, term: u64) -> bool {
+        self.0.known.lock().is_opposed(leader, term, Instant::now())
+    }
+
+    /// This member leads and its messages are taken.
+    pub(super) fn led(&self, leader: u64) {
+        self.0.candidates.lock().led(leader);
+    }
+
+    /// Whether this member may be voted for in an election.
+    pub(super) fn check_candidate(&self, candidate: u64, term: u64) -> Result<(), Violation> {
+        let checked = self.0.known.lock().check_candidate(candidate, Instant::now());
+        checked.map_err(|doubt| refused(candidate, term, doubt))
+    }
+
+    /// Whether it is this member's turn to get a vote.
+    pub(super) fn check_turn(&self, candidate: u64) -> Result<(), Violation> {
+        let checked = self.0.candidates.lock().check(candidate, Instant::now());
+        checked.map_err(|left| Violation::TooSoon { node: candidate, left_millis: left.as_millis() })
+    }
+
+    /// This member was given a vote in a new term.
+    pub(super) fn given(&self, candidate: u64) {
+        self.0.candidates.lock().given(candidate, Instant::now());
+    }
+
+    /// This member calls an election while this node follows a leader.
+    pub(super) fn called(&self, candidate: u64, term: u64) {
+        self.0.known.lock().called(candidate, term, Instant::now());
+    }
+
+    /// What openraft is told of the later vote that this member has answered with, if that is believed: that somebody stands
+    /// for election then, and never that somebody is elected. `sends` says whether an election would break off a snapshot.
+    pub(super) fn accept_term(&self, member: u64, vote: &Vote, sends: bool) -> Result<Vote, Violation> {
+        let (term, node) = (vote.leader_id.term, vote.leader_id.node_id);
+        if node == self.0.own {
+            return Err(Violation::Claimed { term, node: member });
+        }
+        let now = Instant::now();
+        // Where leaders were dropped lately, it may be this member that the others lack.
+        let disturbs = sends && !self.0.known.lock().dropped_lately(now);
+        if !self.0.claims.lock().accept_term(member, (term, node), disturbs, now) {
+            return Err(Violation::Claimed { term, node: member });
+        }
+        Ok(Vote::new(term, node))
+    }
+
+    /// Takes what members have signed. `leads` is who leads here, and in which term.
+    fn hear(&self, signed: &[Vec<u8>], leads: Option<(u64, u64)>) -> Result<(), suspicion::Error> {
+        let electorate = &self.0.electorate;
+        let mut news = false;
+        for bytes in signed.iter().take(MAX_SUSPICIONS) {
+            if self.0.known.lock().has(bytes) {
+                continue;
+            }
+            let (by, suspect, term) = electorate.suspicion(&Signed::parse(bytes)?)?;
+            if self.0.known.lock().take(by, suspect, term, Bytes::copy_from_slice(bytes)) {
+                if leads == Some((suspect, term)) {
+                    info!(by, suspect, term, "a member suspects the leader of being faulty");
+                } else {
+                    // A member can sign any number of these, for ever later terms.
+                    debug!(by, suspect, term, "received a complaint about a member that this server does not know as \
+                        the leader of that term");
+                }
+                metrics::suspected(electorate.name(by), electorate.name(suspect));
+                news = true;
+            }
+        }
+        if news {
+            self.0.news.send_replace(());
+        }
+        Ok(())
+    }
+}
+
+fn refused(node: u64, term: u64, doubt: BanReason) -> Violation {
+    match doubt {
+        BanReason::Convicted => Violation::Convicted { node },
+        BanReason::Suspected { found } => Violation::Suspected { node, term, found },
+        BanReason::Dropped { left } => Violation::Dropped { node, left_millis: left.as_millis() },
+    }
+}
+
+/// Whether no honest leader breaks this rule, whatever it knows and whatever this node knows.
+///
+/// A leader's message by itself tells whether its log has a hole or terms that go back or beyond its own, whether it counts
+/// beyond all numbers, whether it names other members than the view's, and whether it puts entries down to others. What contradicts entries that are
+/// `committed` here counts only where the leader has made these itself, in this very term: it can't have another log. Others
+/// may be in their place because an earlier leader lied to this node about what was committed. A time ahead of this node's
+/// clock may be the clock's fault.
+fn is_lie(vote: &Vote, broken: &Violation, committed: Option<&LogId>) -> bool {
+    match broken {
+        Violation::NotConsecutive { .. }
+        | Violation::WrongTerm { .. }
+        | Violation::TooGreat { .. }
+        | Violation::NotSigned { .. }
+        | Violation::Members { .. } => true,
+        Violation::Rewrites { .. } => {
+            committed.is_some_and(|committed| committed.leader_id == vote.leader_id)
+        }
+        _ => false,
+    }
+}
+
+impl Handle {
+    /// Has this node suspect a leader that broke a rule with this vote, if only a liar breaks it and this node follows it in that
+    /// term: so it was elected, and shown so. Gives the violation.
+    pub(super) fn broken(&self, vote: &Vote, broken: Violation, committed: Option<&LogId>) -> Violation {
+        if is_lie(vote, &broken, committed) {
+            self.accuse(vote.leader_id.node_id, vote.leader_id.term, &broken);
+        }
+        broken
+    }
+
+    /// The leader that this node follows, and its term; none if it leads itself or follows nobody.
+    pub fn followed(&self) -> Option<(u64, u64)> {
+        self.elected().filter(|(leader, _)| *leader != self.id())
+    }
+
+    /// The leader, perhaps this node, and its term.
+    fn elected(&self) -> Option<(u64, u64)> {
+        let metrics = self.raft().metrics();
+        let vote = metrics.borrow().vote;
+        vote.committed.then_some((vote.leader_id.node_id, vote.leader_id.term))
+    }
+
+    /// Within what time a command must come about before the leader is suspected.
+    pub fn progress_timeout(&self) -> Duration {
+        self.inner().doubts.0.known.lock().progress_timeout(Instant::now())
+    }
+
+    /// Has this node suspect the leader of this term, if it still follows it: its command did not come about in time.
+    ///
+    /// Not while it takes in a snapshot that it lacks and a quorum has vouched for: perhaps nothing comes about before it is back, and
+    /// another leader would begin anew. Nobody can silence all so: `f + 1` honest ones of the quorum have what the snapshot has.
+    pub fn suspect(&self, leader: u64, term: u64) {
+        if !self.accepts() {
+            self.accuse(leader, term, &"it makes no progress");
+        }
+    }
+
+    fn accuse(&self, leader: u64, term: u64, problem: &dyn Display) {
+        if self.followed() != Some((leader, term)) {
+            return;
+        }
+        let doubts = &self.inner().doubts;
+        let signed = doubts.0.electorate.suspect(leader, term);
+        if let Some(signed) = signed.filter(|signed| !doubts.0.known.lock().has(signed)) {
+            warn!(leader, term, %problem, "suspecting the leader of being faulty");
+            // What this node has signed is right.
+            let _ = doubts.hear(&[signed], Some((leader, term)));
+        }
+    }
+
+    /// Takes suspicions that members have signed.
+    ///
+    /// # Errors
+    ///
+    /// The first that does not count; those before it are taken.
+    pub fn hear_suspicions(&self, signed: &[Vec<u8>]) -> Result<(), suspicion::Error> {
+        self.inner().doubts.hear(signed, self.elected())
+    }
+
+    /// The suspicions of this term and later ones that this node knows of, to be passed on.
+    pub fn suspicions(&self) -> Vec<Bytes> {
+        self.inner().doubts.0.known.lock().since(self.term())
+    }
+
+    /// Tells when this node hears of a new suspicion.
+    pub fn watch_suspicions(&self) -> watch::Receiver<()> {
+        self.inner().doubts.0.news.subscribe()
+    }
+
+    /// From now on just these members are not followed as leaders, get no vote, and are not believed when they suspect
+    /// another: they are convicted of misconduct, and no operator has cleared them.
+    pub fn convict(&self, members: BTreeSet<u64>) {
+        self.inner().doubts.0.known.lock().convict(members);
+    }
+
+    /// Whether so many members suspect this node in its term that the others do not follow it.
+    pub(super) fn is_suspected(&self) -> bool {
+        let metrics = self.raft().metrics();
+        let vote = metrics.borrow().vote;
+        let own = self.id();
+        vote.leader_id.node_id == own
+            && vote.committed
+            && self.inner().doubts.check_leader(own, vote.leader_id.term).is_err()
+    }
+
+    /// Whether this node leads, and a majority has heard it within its lease: then nobody else is to be elected.
+    pub(super) fn has_leader_lease(&self) -> bool {
+        let (leads, heard) = {
+            let metrics = self.raft().metrics();
+            let metrics = metrics.borrow();
+            (metrics.state == ServerState::Leader, metrics.millis_since_quorum_ack)
+        };
+        let lease = self.options().election_max.as_millis();
+        leads && heard.is_some_and(|heard| u128::from(heard) <= lease) && !self.is_suspected()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::consensus::vote_grants::tests::electorate;
+
+    /// What node `by` of so many signs about the leader of this term.
+    pub(in crate::consensus) fn suspicion(by: u64, size: u64, suspect: u64, term: u64) -> Vec<u8> {
+        electorate(by, size).suspect(suspect, term).unwrap()
+    }
+
+    #[test]
+    fn only_what_members_have_signed_is_taken() {
+        let lease = Duration::from_secs(1);
+        let doubts = FailureDetector::new(1, electorate(1, 4), lease / 2, lease);
+        let mut news = doubts.0.news.subscribe();
+        let mut forged = suspicion(3, 4, 2, 7);
+        let last = forged.len() - 1;
+        forged[last] ^= 1;
+        doubts.hear(&[forged], None).unwrap_err();
+        doubts.hear(&[suspicion(5, 5, 2, 7)], None).unwrap_err();
+        doubts.hear(&[suspicion(3, 4, 2, 7), suspicion(3, 4, 2, 7)], None).unwrap();
+        assert_eq!(doubts.check_leader(2, 7), Ok(()));
+        assert!(news.has_changed().unwrap());
+        news.mark_unchanged();
+        doubts.hear(&[suspicion(3, 4, 2, 7)], None).unwrap();
+        assert!(!news.has_changed().unwrap(), "it is known");
+        doubts.hear(&[suspicion(4, 4, 2, 7)], None).unwrap();
+        assert_eq!(doubts.check_leader(2, 7), Err(Violation::Suspected { node: 2, term: 7, found: 2 }));
+        assert!(matches!(doubts.check_candidate(2, 8), Err(Violation::Dropped { node: 2, .. })));
+    }
+
+    #[test]
+    fn a_claim_makes_nobody_leader() {
+        let lease = Duration::from_secs(1);
+        let doubts = FailureDetector::new(1, electorate(1, 4), lease / 2, lease);
+        let claimed = |term| Err(Violation::Claimed { term, node: 2 });
+        let believe = |term, node| doubts.accept_term(2, &Vote::new_committed(term, node), false);
+        assert_eq!(believe(9, 1), claimed(9), "least of all this node");
+        assert_eq!(believe(9, 3), Ok(Vote::new(9, 3)));
+        assert_eq!(believe(10, 3), claimed(10));
+    }
+}

@@ -1,0 +1,310 @@
+//! A planned change of leader: the leader names its successor, which is elected at once.
+//!
+//! # Specification
+//!
+//! openraft has no way to hand the lead over, and its followers give nobody a vote as long as they hear the leader. So a leader that is to
+//! make room would have to fall silent, and cost as much as one that died. Instead:
+//!
+//! 1. It stamps nothing more, and waits until a member has all that it has, and all of that is applied.
+//! 2. It signs a [`Transfer`](fairpost_proto::transfer) for that member and its own term, and offers it the lead. The member takes it only if
+//!    it may stand for election and lacks nothing: then it calls one at once. Else the next one is asked.
+//! 3. The member shows the transfer with its calls. Whoever follows the leader that signed it lets go of that leader, this one included, and
+//!    votes by the rules for any other call.
+//!
+//! Requests that came meanwhile wait at the members that took them, and go to the new leader. Where nobody takes the lead the old one falls
+//! silent after all, and another is elected; so it is where too many others are of an earlier version, which does not know transfers.
+//!
+//! # Guarantees
+//!
+//! - A transfer is good for one election: it names the leader's term and the successor, both signed, and counts for nobody who follows
+//!   another leader or is in another term (test `a_transfer_names_one_successor_and_term`).
+//! - So a leader that lies can end its own term, which it can by falling silent, and a successor that lies can call one election. That `f` of them
+//!   pass the lead round, so that none has it for long enough to be suspected, is not to be: whoever passed it on is named again only when each
+//!   of the others would have been suspected ([`Passed`]; test `liars_do_not_pass_the_lead_round`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use openraft::metrics::RaftMetrics;
+use openraft::{Snapshot, SnapshotMeta};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::codec::Reader;
+use super::vote_grants;
+use super::guard;
+use super::handle::{Handle, Refusal};
+use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
+use super::snapshot::SnapshotData;
+use super::step_down::UnappliedTail;
+use super::transport;
+use super::types::{Member, Vote};
+
+/// Why no other member has taken the lead.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TransferDeclined {
+    #[error("this server is not the leader")]
+    NotLeader,
+    /// Whoever was asked could not take it, or did not answer.
+    #[error("{0}")]
+    By(String),
+}
+
+/// Carries an offer of the lead to a member.
+pub(super) type TransferTransport =
+    Arc<dyn Fn(u64, Bytes) -> BoxFuture<'static, Result<Bytes, transport::Error>> + Send + Sync>;
+
+/// Transfers that this node was given, or has heard of. Clones know the same.
+#[derive(Clone)]
+pub(super) struct Transfers(Arc<Inner>);
+
+struct Inner {
+    /// The one that names this node, and the term that it may be elected in.
+    own: Mutex<Option<(u64, Bytes)>>,
+    passed: Mutex<Passed>,
+}
+
+impl Transfers {
+    /// Where so many members may be compromised.
+    pub(super) fn new(faulty: usize) -> Self {
+        Self(Arc::new(Inner { own: Mutex::default(), passed: Mutex::new(Passed::new(faulty)) }))
+    }
+
+    /// What this node shows with a call in this term, behind these grants, which may be none.
+    pub(super) fn shown(&self, term: u64, grants: Bytes) -> Bytes {
+        match &*self.0.own.lock() {
+            Some((of, transfer)) if *of == term => {
+                let list = if grants.is_empty() { &vote_grants::NONE[..] } else { &grants[..] };
+                [list, transfer].concat().into()
+            }
+            _ => grants,
+        }
+    }
+}
+
+/// The grants that are shown with a call, and the transfer behind them; each empty if there is none.
+pub(super) fn parted(shown: &Bytes) -> (Bytes, Bytes) {
+    let mut reader = Reader::new(shown.clone());
+    match vote_grants::read_list(&mut reader) {
+        Ok(_) => (shown.slice(..reader.position()), reader.rest()),
+        Err(_) => (shown.clone(), Bytes::new()),
+    }
+}
+
+/// Who has passed the lead on lately.
+struct Passed {
+    faulty: usize,
+    members: BTreeMap<u64, Instant>,
+}
+
+impl Passed {
+    /// Where so many members may be compromised.
+    const fn new(faulty: usize) -> Self {
+        Self { faulty, members: BTreeMap::new() }
+    }
+
+    /// This member has named a successor.
+    fn pass(&mut self, leader: u64, now: Instant) {
+        self.members.insert(leader, now);
+    }
+
+    /// Whether this member may be named, where a leader that does nothing is suspected after this `patience`.
+    fn may_follow(&self, successor: u64, patience: Duration, now: Instant) -> bool {
+        // One alone would have to pass it to an honest member.
+        let others = u32::try_from(self.faulty.saturating_sub(1)).unwrap_or(u32::MAX);
+        let pause = patience.saturating_mul(2).saturating_mul(others);
+        self.members.get(&successor).is_none_or(|passed| now.saturating_duration_since(*passed) >= pause)
+    }
+}
+
+impl Handle {
+    /// Has this node leave the lead to others for so long, and this member lead next, or whoever can soonest. Gives who leads; none if nobody
+    /// has taken the lead: then this node falls silent, and another is elected. If a member that was named does not take it, all stays as
+    /// it was.
+    ///
+    /// # Errors
+    ///
+    /// If this node does not lead, or the member that was named does not take the lead.
+    pub async fn step_down(&self, rest: Duration, to: Option<u64>) -> Result<Option<u64>, TransferDeclined> {
+        let _turn = self.inner().handing.lock().await;
+        if !self.is_leader() {
+            return Err(TransferDeclined::NotLeader);
+        }
+        self.rest(Some(rest));
+        match (self.pass_on(to).await, to) {
+            (Ok(leader), _) => Ok(Some(leader)),
+            (Err(declined @ TransferDeclined::By(_)), Some(_)) => {
+                self.allow_leadership();
+                Err(declined)
+            }
+            (Err(_), _) => Ok(None),
+        }
+    }
+
+    /// Has this node, which stops, leave the lead to others. Returns when another leads, or nobody has taken the lead.
+    pub async fn retire(&self) {
+        self.rest(None);
+        let _ = self.hand_over().await;
+    }
+
+    /// Hands the lead to whoever can take it soonest, if this node is to leave it to others. Gives who leads.
+    pub(super) async fn hand_over(&self) -> Result<u64, TransferDeclined> {
+        let _turn = self.inner().handing.lock().await;
+        if self.is_resting() { self.pass_on(None).await } else { Err(TransferDeclined::NotLeader) }
+    }
+
+    async fn pass_on(&self, to: Option<u64>) -> Result<u64, TransferDeclined> {
+        let stopped = |refusal: Refusal| TransferDeclined::By(refusal.to_string());
+        let vote = self.followed_since().await.map_err(stopped)?.vote;
+        if !vote.committed || vote.leader_id.node_id != self.id() {
+            return Err(TransferDeclined::NotLeader);
+        }
+        let mut declined = Vec::new();
+        let successors = to.map_or_else(|| self.successors(), |to| vec![to]);
+        let asked = async {
+            for successor in successors {
+                match self.offer(successor, vote).await {
+                    Ok(leader) => return Some(leader),
+                    Err(problem) => {
+                        let name = self.inner().grants.name(successor);
+                        warn!(successor = name, %problem, "a member declined the leadership transfer");
+                        declined.push(format!("{name} did not accept leadership: {problem}"));
+                    }
+                }
+            }
+            None
+        };
+        match timeout(self.options().election_max * 2, asked).await {
+            Ok(Some(leader)) => {
+                info!(leader = self.inner().grants.name(leader), "leadership transferred");
+                Ok(leader)
+            }
+            _ if declined.is_empty() => Err(TransferDeclined::By("no other member is available to become leader".into())),
+            _ => Err(TransferDeclined::By(declined.join("; "))),
+        }
+    }
+
+    /// The members that may take the lead, those that have most of the log first.
+    fn successors(&self) -> Vec<u64> {
+        let inner = self.inner();
+        let all = inner.grants.others(self.id());
+        let matched = self.raft().metrics().borrow().replication.clone().unwrap_or_default();
+        let there = |id: &u64| {
+            inner.clocks.ahead(*id).is_some() && !inner.clocks.doubts(*id) && self.failure(*id).is_none()
+        };
+        let mut there: Vec<u64> = all.into_keys().filter(there).collect();
+        // Members are usually restarted in their order, one after the other: whoever comes before this one has been.
+        let before = |id: u64| (self.id().wrapping_sub(id)) % (1 << 32);
+        let lacks = |id: u64| std::cmp::Reverse(matched.get(&id).copied().flatten().map(|id| id.index));
+        there.sort_by_key(|id| (lacks(*id), before(*id)));
+        there
+    }
+
+    /// Has this member call an election once it has all that is here; gives who leads then.
+    async fn offer(&self, to: u64, vote: Vote) -> Result<u64, String> {
+        let (inner, lease) = (self.inner(), self.options().lease());
+        let level = |now: &RaftMetrics<u64, Member>| {
+            let there = now.replication.as_ref().and_then(|all| all.get(&to).copied().flatten());
+            let applied = now.last_applied.map(|applied| applied.index);
+            there.map(|there| there.index) == now.last_log_index && applied == now.last_log_index
+        };
+        let waited = self.raft().wait(Some(lease)).metrics(level, "a successor with the complete log").await;
+        waited.map_err(|_| "its log is behind, or it does not answer".to_owned())?;
+
+        let offer = ElectionRequest { vote, last_log_id: self.last_log_id() };
+        let transfer = inner.grants.transfer(to, vote.leader_id.term).map_err(|error| error.to_string())?;
+        let front = MessageHeader { time: inner.clocks.now(), shown: transfer };
+        let message = message::encode(&offer).and_then(|offer| front.before(&offer));
+        let message = message.map_err(|error| error.to_string())?;
+        match timeout(lease, (inner.offer)(to, message)).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => return Err(error.to_string()),
+            Err(_) => return Err("it does not answer in time".into()),
+        }
+        let mut leader = self.watch_leader();
+        let other = leader.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.id != self.id()));
+        match timeout(lease, other).await {
+            Ok(Ok(leader)) => leader.as_ref().map(|leader| leader.id).ok_or_else(|| "there is no leader".into()),
+            _ => Err("it was not elected in time".into()),
+        }
+    }
+
+    /// Takes the lead that the member `from`, which has proved to ask and leads, offers to this node: calls an election at once.
+    ///
+    /// # Errors
+    ///
+    /// If this node can't take it, or Raft has stopped.
+    pub async fn take_lead(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
+        let (front, request) = MessageHeader::split(request)?;
+        let request: ElectionRequest = message::decode(request)?;
+        guard::check_offer(from, &request)?;
+        let (own, term) = (self.id(), request.vote.leader_id.term);
+        if self.followed_since().await?.vote != request.vote {
+            return Err(Refusal::NoLead("it does not follow this leader".into()));
+        }
+        self.inner().grants.check_transfer(from, term, own, &front.shown)?;
+        if let Some(reason) = self.bars_from_lead(&mut UnappliedTail::default()) {
+            return Err(Refusal::NoLead(reason));
+        }
+        if request.last_log_id > self.last_log_id() {
+            return Err(Refusal::NoLead("its log is behind".into()));
+        }
+        let next = term.saturating_add(1);
+        *self.inner().transfers.0.own.lock() = Some((next, front.shown));
+        info!(term = next, "the leader is transferring leadership to this server: starting an election");
+        let called = self.raft().trigger().elect().await;
+        called.map_err(|error| Refusal::Fatal(error.to_string()))?;
+        let answer = ElectionResponse { vote: Vote::new(next, own), vote_granted: true, last_log_id: None };
+        self.answer(&answer, Bytes::new())
+    }
+
+    /// Whether the leader that this node follows with the vote `held` has named this candidate, by the transfer that is shown.
+    pub(super) fn is_named(&self, held: &Vote, request: &ElectionRequest, transfer: &Bytes) -> bool {
+        let (leader, candidate) = (held.leader_id, request.vote.leader_id);
+        let inner = self.inner();
+        held.committed
+            && candidate.term == leader.term.saturating_add(1)
+            && !transfer.is_empty()
+            && request.last_log_id >= self.last_log_id()
+            && inner.grants.check_transfer(leader.node_id, leader.term, candidate.node_id, transfer).is_ok()
+            && inner.transfers.0.passed.lock().may_follow(candidate.node_id, self.progress_timeout(), Instant::now())
+    }
+
+    /// Has Raft follow the leader of `held` no more, which has named the candidate of this vote: within its lease Raft would vote for nobody.
+    pub(super) async fn release_leader(&self, held: &Vote, vote: Vote) -> Result<(), Refusal> {
+        self.inner().transfers.0.passed.lock().pass(held.leader_id.node_id, Instant::now());
+        // openraft takes up the vote of whoever sends it a snapshot, and installs none that has nothing new.
+        let nothing = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(SnapshotData::Nothing) };
+        let answer = Box::pin(self.raft().install_full_snapshot(vote, nothing)).await;
+        answer.map(drop).map_err(|error| Refusal::Fatal(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn liars_do_not_pass_the_lead_round() {
+        let (start, patience) = (Instant::now(), Duration::from_secs(3));
+        for faulty in 2..=5_u32 {
+            let mut passed = Passed::new(faulty as usize);
+            // Each keeps it for just less than it takes to be suspected.
+            let mut now = start;
+            for liar in 0..u64::from(faulty) {
+                assert!(passed.may_follow(liar, patience, now), "{liar} of {faulty}");
+                now += patience;
+                passed.pass(liar, now);
+            }
+            assert!(!passed.may_follow(0, patience, now), "of {faulty}");
+            assert!(passed.may_follow(0, patience, now + patience * 2 * faulty), "not for ever");
+        }
+        let mut passed = Passed::new(1);
+        passed.pass(0, start);
+        assert!(passed.may_follow(0, patience, start), "one liar passes it to an honest member");
+    }
+}

@@ -1,0 +1,220 @@
+//! Cutting off the end of the log, of a node that goes back ([`crate::recovery::fork`]).
+//!
+//! # Guarantees
+//!
+//! The plan, the log behind it and its end are changed together or not at all ([`LogStore::cut`]). What was cut off still
+//! convicts a leader that stamps another entry in its place ([`LogStore::truncated_headers`]).
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::entry::{self, Head};
+use fairpost_proto::ids::KeyId;
+use openraft::EntryPayload;
+
+use super::{
+    AFTER_ALL, BACK, CUT, ENTRIES, Error, LogStore, META, PURGED, VOTE, damaged, put_committed, read_entry,
+};
+use crate::consensus::codec::Encode as _;
+use crate::consensus::reset_numbering;
+use crate::consensus::types::{Entry, LogId, Vote};
+use crate::store::{Database, Durability, WriteOps, Order};
+
+/// Who stamped an entry, and its term and sequence.
+type Place = (KeyId, u64, u64);
+
+/// The heads of what was cut off.
+#[derive(Debug, Default)]
+pub(super) struct TruncatedHeaders(HashMap<Place, Signed<Head>>);
+
+impl TruncatedHeaders {
+    pub(super) fn read(db: &Database) -> Result<Self, Error> {
+        let mut heads = HashMap::new();
+        for stored in db.range(CUT, &[], None, Order::Ascending)? {
+            if let Ok(head) = Signed::parse(&stored?.1) {
+                heads.insert(place(&head), head);
+            }
+        }
+        Ok(Self(heads))
+    }
+}
+
+fn place(head: &Signed<Head>) -> Place {
+    (*head.signer(), head.payload().term, head.payload().sequence)
+}
+
+/// Whether these are two different heads of one leader for one term and sequence.
+pub(in crate::consensus) fn contradict(first: &Signed<Head>, second: &Signed<Head>) -> bool {
+    place(first) == place(second) && first.digest() != second.digest()
+}
+
+impl LogStore {
+    /// Writes, synced, that this node goes back to the ledger's entry with this sequence when it starts again.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn plan(&self, sequence: u64) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        ops.put(META, BACK, sequence.encode().map_err(|source| damaged(BACK, source))?);
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// To which of the ledger's entries this node is to go back, if it is.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or what it says is damaged.
+    pub fn planned(&self) -> Result<Option<u64>, Error> {
+        self.meta(BACK)
+    }
+
+    /// Whether entries behind this position, as the machine stores it, were purged: then the machine can't go on with this log.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or what it says is damaged.
+    pub fn is_purged_after(&self, position: Vec<u8>) -> Result<bool, Error> {
+        let position = LogId::decode(position).map_err(|source| damaged("position", source))?;
+        Ok(self.meta::<LogId>(PURGED)? > Some(position))
+    }
+
+    /// Ends the plan without going back.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn drop_plan(&self) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        ops.delete(META, BACK);
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// What was proposed in the entry at `index`; none if that entry is not here, or Raft's own.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or what it says is damaged.
+    pub fn proposal(&self, index: u64) -> Result<Option<Bytes>, Error> {
+        Ok(match self.held(index)?.map(|entry| entry.payload) {
+            Some(EntryPayload::Normal(proposal)) => Some(proposal.0),
+            _ => None,
+        })
+    }
+
+    /// The position, as the machine stores it, at which the log ends when all behind `index` is cut off; without an index, when
+    /// all is from the first proposal on. None if that is not here any more.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or what it says is damaged.
+    pub fn position(&self, index: Option<u64>) -> Result<Option<Bytes>, Error> {
+        let end = self.end(index)?;
+        end.map(|id| id.encode().map_err(|source| damaged("position", source))).transpose()
+    }
+
+    fn end(&self, index: Option<u64>) -> Result<Option<LogId>, Error> {
+        let purged: Option<LogId> = self.meta(PURGED)?;
+        let Some(index) = index else {
+            if let Some(beginning) = purged.filter(reset_numbering::is_beginning) {
+                return Ok(Some(beginning));
+            }
+            let mut last = None;
+            // One by one: all of them may be more than memory holds.
+            for stored in self.db.range(ENTRIES, &[], None, Order::Ascending)? {
+                let (key, value) = stored?;
+                let index = u64::decode(key).map_err(|source| damaged("an index", source))?;
+                let entry = read_entry(index, value)?;
+                if matches!(entry.payload, EntryPayload::Normal(_)) {
+                    break;
+                }
+                last = Some(entry.log_id);
+            }
+            return Ok(last.filter(|_| purged.is_none()));
+        };
+        match purged {
+            Some(purged) if purged.index >= index => Ok(Some(purged)),
+            _ => Ok(self.held(index)?.map(|entry| entry.log_id)),
+        }
+    }
+
+    /// Cuts off what stands behind the position, of [`LogStore::position`] for the same index, and ends the plan; gives how
+    /// many entries that were. This node's vote stays, but no longer makes it leader.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or what it says is damaged.
+    pub async fn cut(&self, index: Option<u64>) -> Result<usize, Error> {
+        let mut ops = WriteOps::new();
+        ops.delete(META, BACK);
+        let end = self.end(index)?;
+        let from = end.map_or(0, |end| end.index.saturating_add(1));
+        let count = self.cut_from(from, &mut ops)?;
+        let committed = end.min(*self.committed.lock());
+        put_committed(&mut ops, committed)?;
+        if let Some(mut vote) = self.meta::<Vote>(VOTE)? {
+            vote.committed = false;
+            ops.put(META, VOTE, vote.encode().map_err(|source| damaged(VOTE, source))?);
+        }
+        self.extent.lock().truncate(from);
+        self.writer.write(ops, Durability::Synced).await?;
+        *self.committed.lock() = committed;
+        self.restore_truncated()?;
+        Ok(count)
+    }
+
+    pub(super) fn restore_truncated(&self) -> Result<(), Error> {
+        *self.severed.write() = TruncatedHeaders::read(&self.db)?;
+        Ok(())
+    }
+
+    /// Has all entries from the index `from` on removed, and their heads kept; gives how many there are.
+    pub(super) fn cut_from(&self, from: u64, ops: &mut WriteOps) -> Result<usize, Error> {
+        let mut count = 0_usize;
+        for stored in self.db.range(ENTRIES, &from.to_be_bytes(), None, Order::Ascending)? {
+            let (key, value) = stored?;
+            let index = u64::decode(key.clone()).map_err(|source| damaged("an index", source))?;
+            if let EntryPayload::Normal(proposal) = read_entry(index, value)?.payload
+                && let Some(head) = entry::head(&proposal.0)
+            {
+                // Another entry may have been cut off from the same place before.
+                ops.put(CUT, [&key[..], head.digest().as_bytes()].concat(), head.bytes().to_vec());
+            }
+            count += 1;
+        }
+        ops.delete_range(ENTRIES, from.to_be_bytes(), AFTER_ALL);
+        Ok(count)
+    }
+
+    /// The heads of all that was cut off here.
+    pub fn cut_off(&self) -> Vec<Signed<Head>> {
+        self.severed.read().0.values().cloned().collect()
+    }
+
+    /// The head of an entry that was cut off here and this one's, if they are two of one leader for one term and sequence.
+    pub(in crate::consensus) fn truncated_headers(&self, entry: &Entry) -> Option<[Signed<Head>; 2]> {
+        if self.severed.read().0.is_empty() {
+            return None;
+        }
+        let EntryPayload::Normal(proposal) = &entry.payload else { return None };
+        let found = entry::head(&proposal.0)?;
+        let held = self.severed.read().0.get(&place(&found)).filter(|held| contradict(held, &found)).cloned();
+        held.map(|held| [held, found])
+    }
+
+    /// The head of the entry at `index`; none if that entry is not here, or Raft's own. All of the entry is read for it.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails, or what it says is damaged.
+    pub fn head(&self, index: u64) -> Result<Option<Signed<Head>>, Error> {
+        Ok(self.proposal(index)?.and_then(|bytes| entry::head(&bytes)))
+    }
+
+    /// Another head of the same leader for the same term and sequence: one that was cut off here, or this one, which is `held`.
+    pub fn contradicting(&self, head: &Signed<Head>, held: Option<&Signed<Head>>) -> Option<Signed<Head>> {
+        let severed = self.severed.read().0.get(&place(head)).cloned();
+        severed.into_iter().chain(held.cloned()).find(|other| contradict(other, head))
+    }
+}

@@ -1,0 +1,83 @@
+//! Eras in Raft's numbers.
+//!
+//! # Specification
+//!
+//! In an era after the first, terms and indexes have its number above their lower 36 bits. So no entry, vote or grant of one era is one of another,
+//! Raft's order of numbers is that of eras, and whoever is still in an earlier one is outvoted.
+//!
+//! All members begin with an empty log behind a position that no leader has written. There are two of them: the later one is for those who have the
+//! entry at which the era begins. So these alone are elected, and send the others a snapshot.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use openraft::CommittedLeaderId;
+
+use super::codec::{self, Encode as _};
+use super::types::{LogId, Member, Membership, StoredMembership, Vote};
+
+const BITS: u32 = 36;
+
+/// The era of a term or an index.
+pub const fn of(number: u64) -> u64 {
+    number >> BITS
+}
+
+/// A term or an index as people count it: within its era.
+pub const fn within(number: u64) -> u64 {
+    number & ((1 << BITS) - 1)
+}
+
+/// Where a member's log and ledger stand when an era begins, as the machine stores it.
+#[derive(Clone, Debug)]
+pub struct ResetPosition {
+    pub position: Bytes,
+    pub membership: Bytes,
+}
+
+impl ResetPosition {
+    /// For these members, where this one has the entry at which the era begins, or lacks it.
+    ///
+    /// # Errors
+    ///
+    /// If a member's name is longer than any is.
+    pub fn new(era: u32, is_whole: bool, members: BTreeMap<u64, Member>) -> Result<Self, codec::Error> {
+        let id = beginning(era, is_whole);
+        let membership = Membership::new(vec![members.keys().copied().collect()], members);
+        let membership = StoredMembership::new(Some(id), membership).encode()?;
+        Ok(Self { position: id.encode()?, membership })
+    }
+}
+
+/// The position behind which a member's log begins in an era.
+pub(super) const fn beginning(era: u32, is_whole: bool) -> LogId {
+    let first = (era as u64) << BITS;
+    LogId { leader_id: CommittedLeaderId { term: first, node_id: 0 }, index: first + is_whole as u64 }
+}
+
+/// Whether an era begins behind this position.
+pub(super) const fn is_beginning(id: &LogId) -> bool {
+    of(id.leader_id.term) > 0 && within(id.leader_id.term) == 0
+}
+
+/// What a member has voted for when an era begins: nobody, in a term before the first election.
+pub(super) const fn first_vote(era: u32) -> Vote {
+    Vote { leader_id: beginning(era, true).leader_id, committed: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_of_later_eras_are_later() {
+        let [lacks, has] = [false, true].map(|is_whole| beginning(3, is_whole));
+        assert!(lacks < has && beginning(2, true) < lacks);
+        assert_eq!((of(has.index), within(has.index), within(has.leader_id.term)), (3, 1, 0));
+        assert!(is_beginning(&lacks) && is_beginning(&has));
+        let next = LogId::new(CommittedLeaderId::new(first_vote(3).leader_id.term + 1, 2), has.index + 1);
+        assert!(next > has && !is_beginning(&next));
+        assert!(!is_beginning(&LogId::new(CommittedLeaderId::new(0, 0), 0)), "nobody begins the first");
+        assert_eq!((of(7), within(7)), (0, 7), "numbers of before stay as they are");
+    }
+}

@@ -1,0 +1,249 @@
+//! Snapshots that come in: verified beside Raft, which hears of them only once they lie ready.
+
+use std::cmp::Ordering;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use openraft::Snapshot;
+use openraft::error::Fatal;
+use openraft::metrics::RaftServerMetrics;
+use tokio::sync::{MutexGuard, watch};
+use tokio::time::timeout;
+use tracing::info;
+
+use super::guard;
+use super::handle::{Handle, Refusal, in_turn};
+use super::machine::{self, RecordSender, Records, StagedSnapshot};
+use super::message::{self, InstallRequest, InstallResponse};
+use super::network::{self, CHUNK_BYTES};
+use super::snapshot::{SnapshotItem, SnapshotData, Unpacker};
+use super::types::{LogId, Member, SnapshotMeta, Vote};
+use super::{metrics, state_machine};
+
+/// How long the next part of a snapshot may take to come.
+const NEXT_PART_TIME: Duration = Duration::from_secs(30);
+
+impl Handle {
+    /// How much of a snapshot is here already, for the leader that is about to send one.
+    #[must_use]
+    pub fn held(&self) -> Bytes {
+        self.inner().machine.held()
+    }
+
+    /// Takes a snapshot, in the chunks in which the transport was given it, that the member `from` has proved
+    /// to have sent. Raft hears of it only once it was verified and lies ready.
+    ///
+    /// # Errors
+    ///
+    /// If the snapshot is refused, damaged or not whole, or Raft has stopped. All but the last leave this node as it
+    /// was.
+    pub async fn install_snapshot<S, E>(&self, from: u64, chunks: S) -> Result<Bytes, Refusal>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Send,
+        E: std::fmt::Display,
+    {
+        let fatal = |error: Fatal<u64>| Refusal::Fatal(error.to_string());
+        let mut chunks = std::pin::pin!(chunks);
+        let head = match chunks.next().await {
+            Some(chunk) => small(chunk)?,
+            None => return Err(Refusal::BrokenOff("no data received".into())),
+        };
+        let head: InstallRequest = message::decode(head)?;
+        guard::check_install(from, &head).map_err(|broken| self.broken(&head.vote, broken, None))?;
+        self.inner().grants.check(&head.vote, &head.shown)?;
+        self.inner().doubts.check_leader(from, head.vote.leader_id.term)?;
+        if head.meta.last_log_id.is_some() {
+            let checked = self.inner().grants.check_members(head.meta.last_membership.membership());
+            checked.map_err(|broken| self.broken(&head.vote, broken, None))?;
+        }
+        let (held, committed) = self.standing().await?;
+        guard::check_replaced(committed.as_ref(), &head)
+            .map_err(|broken| self.broken(&head.vote, broken, committed.as_ref()))?;
+        let InstallRequest { vote, meta, .. } = head;
+        // Votes of one term may be neither: then Raft's own rule refuses it, too.
+        if vote.partial_cmp(&held).is_none_or(Ordering::is_lt) {
+            return Ok(message::encode(&InstallResponse::new(held))?);
+        }
+        let data = if meta.last_log_id <= committed {
+            // Raft answers for itself, and installs nothing.
+            SnapshotData::Nothing
+        } else {
+            let _taking = self.inner().taking.try_lock().map_err(|_| Refusal::Busy)?;
+            let staged = self.stage(&meta, vote, chunks).await;
+            if staged.is_err() {
+                let (held, _) = self.standing().await?;
+                // Another leads by now, whatever was wrong.
+                if vote < held {
+                    return Ok(message::encode(&InstallResponse::new(held))?);
+                }
+            }
+            let staged =
+                staged.inspect(|_| info!(from, position = ?meta.last_log_id, "a snapshot was verified"));
+            SnapshotData::Staged(staged.inspect_err(|_| metrics::snapshot_refused())?)
+        };
+        let (data, turn) = self.fitting(data, meta.last_log_id).await?;
+        let snapshot = Snapshot { meta, snapshot: Box::new(data) };
+        // That may take long, and Raft must hear the leader meanwhile, or calls an election. What it gets then is applied behind the snapshot.
+        let answer = in_turn(turn, Box::pin(self.raft().install_full_snapshot(vote, snapshot))).await;
+        Ok(message::encode(&answer.map_err(fatal)?)?)
+    }
+
+    /// Gives back a verified snapshot that goes up to `end` if it still fits, and sees to it that nothing more is applied as long as the guard
+    /// is held. What has come from the log meanwhile may contradict it, and Raft stops a node on which an installation fails.
+    async fn fitting(
+        &self,
+        data: SnapshotData,
+        end: Option<LogId>,
+    ) -> Result<(SnapshotData, Option<MutexGuard<'_, ()>>), Refusal> {
+        let staged = match data {
+            SnapshotData::Staged(staged) => staged,
+            other => return Ok((other, None)),
+        };
+        // That may take a while, for which a leader need not be kept waiting: only what comes until then is left for the second time.
+        let staged = self.checked(staged, end, NEXT_PART_TIME).await?;
+        let turn = self.inner().appending.lock().await;
+        let staged = self.checked(staged, end, self.options().election_min).await?;
+        Ok((SnapshotData::Staged(staged), Some(turn)))
+    }
+
+    /// Gives back a verified snapshot if it fits all that is committed here, once that is applied, which may take so long.
+    async fn checked(
+        &self,
+        staged: Box<dyn StagedSnapshot>,
+        end: Option<LogId>,
+        patience: Duration,
+    ) -> Result<Box<dyn StagedSnapshot>, Refusal> {
+        if end <= self.settled(patience).await? {
+            // Raft installs nothing.
+            return Ok(staged);
+        }
+        // It reads as many entries as have come.
+        let checked = tokio::task::spawn_blocking(move || staged.check().map(|()| staged)).await;
+        let checked = checked.unwrap_or_else(|error| Err(machine::Error::new("checking a snapshot", error)));
+        let checked = checked.map_err(|error| Refusal::NotTaken(error.to_string()));
+        checked.inspect_err(|_| metrics::snapshot_refused())
+    }
+
+    /// Up to where everything is committed here, once all of that is applied, which may take so long.
+    async fn settled(&self, patience: Duration) -> Result<Option<LogId>, Refusal> {
+        // Raft answers behind all that it was sent before, also by calls that were given up.
+        let (_, committed) = self.standing().await?;
+        let wait = self.raft().wait(Some(patience));
+        let applied = wait.metrics(|now| now.last_applied >= committed, "all committed entries").await;
+        let busy = |_| Refusal::NotTaken("earlier entries are not applied yet".into());
+        applied.map(|_| committed).map_err(busy)
+    }
+
+    /// Has the machine verify what comes from the leader with this vote, as it comes.
+    async fn stage<S, E>(
+        &self,
+        meta: &SnapshotMeta,
+        vote: Vote,
+        chunks: Pin<&mut S>,
+    ) -> Result<Box<dyn StagedSnapshot>, Refusal>
+    where
+        S: Stream<Item = Result<Bytes, E>> + Send,
+        E: std::fmt::Display,
+    {
+        let applied = state_machine::applied(meta)?;
+        let (feed, records) = Records::channel();
+        // Kept to the end of this call.
+        let accepted = records.accepted();
+        *self.inner().accepted.lock() = Arc::downgrade(&accepted);
+        let staging = self.inner().machine.stage(applied, records);
+        // Raft would take nothing of a leader that it follows no more, and the next one's snapshot would wait for this one's end.
+        let outvoted = outvoted(self.raft().server_metrics(), vote);
+        let (fed, staged) = tokio::join!(unpack(chunks, feed, outvoted), staging);
+        // A snapshot that is none says so itself; the machine only knows that it broke off.
+        fed?;
+        staged.map_err(|error| Refusal::NotTaken(error.to_string()))
+    }
+
+    /// Whether this node has all that others may need of it to go on: its ledger was not lost, and it takes in no snapshot.
+    pub fn has_all(&self) -> bool {
+        self.recovering().is_none() && !self.accepts()
+    }
+
+    /// Whether a snapshot is being taken in that the machine has accepted, and still lacks.
+    pub(super) fn accepts(&self) -> bool {
+        let accepted = self.inner().accepted.lock().upgrade();
+        accepted.is_some_and(|accepted| accepted.get().is_some_and(|lacks| lacks()))
+    }
+}
+
+/// Returns when this node's vote is later than this one, or Raft has stopped.
+async fn outvoted(mut votes: watch::Receiver<RaftServerMetrics<u64, Member>>, vote: Vote) {
+    let _ = votes.wait_for(|now| now.vote > vote).await;
+}
+
+/// How long the next part of a snapshot may take, after so many bytes in so much time; none if that was too little.
+fn progress_timeout(bytes: usize, elapsed: Duration) -> Option<Duration> {
+    let chunks = u32::try_from(bytes / CHUNK_BYTES).unwrap_or(u32::MAX);
+    Some(network::longest(chunks).checked_sub(elapsed)?.min(NEXT_PART_TIME))
+}
+
+/// Hands the records in these chunks on, and at last that their end was right. Ends early when nobody takes them, and when it is
+/// outvoted.
+async fn unpack<S, E>(
+    mut chunks: Pin<&mut S>,
+    feed: RecordSender,
+    outvoted: impl Future<Output = ()> + Send,
+) -> Result<(), Refusal>
+where
+    S: Stream<Item = Result<Bytes, E>> + Send,
+    E: std::fmt::Display,
+{
+    let mut outvoted = std::pin::pin!(outvoted);
+    let (mut unpacker, began, mut bytes) = (Unpacker::default(), Instant::now(), 0);
+    loop {
+        let slow = || {
+            let seconds = began.elapsed().as_secs();
+            Refusal::BrokenOff(format!("timed out after receiving {bytes} bytes in {seconds} s"))
+        };
+        let patience = progress_timeout(bytes, began.elapsed()).ok_or_else(slow)?;
+        let chunk = tokio::select! {
+            chunk = timeout(patience, chunks.next()) => chunk,
+            () = feed.closed() => return Ok(()),
+            () = outvoted.as_mut() => return Err(Refusal::BrokenOff("the leader has changed".into())),
+        };
+        let Some(chunk) = chunk.map_err(|_| slow())? else { break };
+        let chunk = small(chunk)?;
+        bytes += chunk.len();
+        unpacker.push(&chunk);
+        while let Some(piece) = unpacker.next()? {
+            let record = match piece {
+                SnapshotItem::Record(record) => Some(record),
+                SnapshotItem::End => None,
+            };
+            if feed.send(record).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(unpacker.finish()?)
+}
+
+/// The chunk, if it came and is not too large.
+fn small<E: std::fmt::Display>(chunk: Result<Bytes, E>) -> Result<Bytes, Refusal> {
+    let chunk = chunk.map_err(|error| Refusal::BrokenOff(error.to_string()))?;
+    let found = chunk.len();
+    if found > CHUNK_BYTES { Err(Refusal::LargeChunk { expected: CHUNK_BYTES, found }) } else { Ok(chunk) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_brings_next_to_nothing_is_given_up() {
+        let seconds = Duration::from_secs;
+        assert_eq!(progress_timeout(0, seconds(0)), Some(NEXT_PART_TIME));
+        assert_eq!(progress_timeout(0, seconds(119)), Some(seconds(1)));
+        assert_eq!(progress_timeout(CHUNK_BYTES - 1, seconds(121)), None, "however many parts it comes in");
+        assert_eq!(progress_timeout(CHUNK_BYTES, seconds(121)), Some(seconds(9)));
+        assert_eq!(progress_timeout(1000 * CHUNK_BYTES, seconds(9000)), Some(NEXT_PART_TIME));
+    }
+}

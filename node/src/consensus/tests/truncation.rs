@@ -1,0 +1,704 @@
+//! A node that goes back: its three databases together.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::entry::{self, Command, Demand};
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use fairpost_proto::leaf::{Leaf, Round};
+use fairpost_proto::level::Level;
+use fairpost_proto::merkle;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
+use openraft::{CommittedLeaderId, EntryPayload};
+
+use super::mocks::{self, Disk, Noted, WAIT, fixed_clock, note, open};
+use crate::consensus::codec::Encode as _;
+use crate::consensus::equivocation;
+use crate::consensus::log_store::LogStore;
+use crate::consensus::machine::{CommittedEntry, Machine as _, Snapshot};
+use crate::consensus::types::{Entry, LogId, Proposal, Vote};
+use crate::keys::NoShare;
+use crate::ledger::{Exchanges as _, State, round};
+use crate::machine::{SnapshotBoundary, LedgerMachine};
+use crate::members::NoMembers;
+use crate::recovery::fork::equivocation::EntryHeaders;
+use crate::recovery::fork::{self, Resubmitter, TruncationStep};
+use crate::recovery::retention;
+use crate::store::{self, Durability, Ledger, Store, Writer};
+use crate::testing::{LIFETIME, World, after};
+use crate::witness::store::{Receipt, Store as WitnessStore};
+use crate::witness::{self, blame};
+
+pub(super) struct Node {
+    pub(super) world: World,
+    pub(super) log: LogStore,
+    pub(super) ledger: Ledger,
+    pub(super) witness: WitnessStore,
+    pub(super) machine: LedgerMachine,
+    folder: tempfile::TempDir,
+}
+
+fn log_id(index: u64) -> LogId {
+    LogId::new(CommittedLeaderId::new(1, 0), index)
+}
+
+impl Node {
+    pub(super) async fn new() -> Self {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let ledger = world.ledger(folder.path());
+        let mut log = mocks::log(folder.path(), fixed_clock(7_000)).await;
+        let witness = witness::tests::open(folder.path(), &world, 0).await.store;
+        let machine = LedgerMachine::new(Arc::new(world.view.clone()), ledger.clone(), Arc::new(NoMembers));
+        // Raft's own entries, before and in between.
+        let blank = |index| Entry { log_id: log_id(index), payload: EntryPayload::Blank };
+        log.blocking_append([blank(0), blank(1)]).await.unwrap();
+        log.save_vote(&Vote::new_committed(1, 0)).await.unwrap();
+        Self { world, log, ledger, witness, machine, folder }
+    }
+
+    /// The next entry of the log, applied: a command, or Raft's own.
+    pub(super) async fn add(&mut self, index: u64, command: Option<Command>) {
+        self.add_at(after(10 + index), index, command).await;
+    }
+
+    async fn add_at(&mut self, time: Timestamp, index: u64, command: Option<Command>) {
+        let proposal =
+            command.map(|command| Bytes::from(self.world.entry(0, &self.ledger.state(), time, &[command])));
+        let payload = match &proposal {
+            Some(proposal) => EntryPayload::Normal(Proposal(proposal.clone())),
+            None => EntryPayload::Blank,
+        };
+        self.log.blocking_append([Entry { log_id: log_id(index), payload }]).await.unwrap();
+        self.log.save_committed(Some(log_id(index))).await.unwrap();
+        let position = log_id(index).encode().unwrap();
+        let committed = CommittedEntry { index, proposal, position, membership: None };
+        self.machine.apply(vec![committed]).await.unwrap();
+    }
+
+    /// One with `entries` of these: exchanges that are decided, and one of them again, in further rounds.
+    pub(super) async fn with(entries: u64) -> Self {
+        let mut node = Self::new().await;
+        for sequence in 1..=entries {
+            let world = &node.world;
+            let opening = |round| {
+                let state = |member| {
+                    world.statement(member, (2, round), after(1100), |said| said.receipt = Some(after(900)))
+                };
+                Command::Round(world.opening(2, &[state(0), state(1), state(2)], &[Verdict::Released]))
+            };
+            let command = match sequence {
+                1 => world.command(1, Verdict::Released).into(),
+                2 => world.command(2, Verdict::Withdrawn).into(),
+                3 => opening(2),
+                4 => world.command(3, Verdict::Refused).into(),
+                5 => opening(3),
+                _ => world.command(4, Verdict::Released).into(),
+            };
+            node.add(sequence * 2, None).await;
+            node.add(sequence * 2 + 1, Some(command)).await;
+        }
+        node
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.folder.path()
+    }
+
+    pub(super) fn records(&self) -> Vec<Vec<u8>> {
+        let mut records = Vec::new();
+        let read = self.ledger.records().unwrap().read::<store::Error>(None, &mut |record| {
+            records.push(format!("{record:?}").into_bytes());
+            Ok(())
+        });
+        read.unwrap();
+        records
+    }
+
+    /// From now on the log counts as vouched for up to this entry.
+    async fn set_checkpoint(&self, sequence: u64) {
+        self.witness.set_checkpoint(sequence);
+        self.witness.put_certificates(&[]).await.unwrap();
+    }
+
+    /// Its machine, with snapshots up to what is vouched for.
+    fn ending(&self) -> LedgerMachine {
+        self.machine.clone().ending(SnapshotBoundary::new(self.witness.clone(), self.log.clone()))
+    }
+
+    async fn last(&mut self) -> Option<LogId> {
+        self.log.get_log_state().await.unwrap().last_log_id
+    }
+
+    async fn truncate_fork(&self, to: u64) -> Result<usize, fork::Error> {
+        fork::truncate_fork(to, &self.world.view, &self.ledger, &self.log, &self.witness).await
+    }
+
+    async fn planned(&self) -> Option<u64> {
+        fork::planned(&self.ledger, &self.log, &self.witness).await.unwrap()
+    }
+
+    /// Has seen the receipt of this exchange.
+    async fn see_receipt(&self, number: u8, seen: Timestamp) -> Receipt {
+        let Demand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
+        let receipt = Receipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
+        self.witness.put_receipt(&self.world.exchange(number), &receipt).await.unwrap();
+        receipt
+    }
+
+    /// What drops evidence after so long.
+    fn retention(&self, keep: Span) -> retention::Service {
+        retention::Service::new(self.ledger.clone(), self.witness.clone(), keep)
+    }
+
+    /// Has all handed in again that was in branches, at this time, to leaders that lie so. Gives its ledger.
+    async fn resubmit(self, time: Option<Timestamp>, lies: [bool; 3]) -> Ledger {
+        let (view, ledger, witness) = (self.world.view.clone(), self.ledger.clone(), self.witness.clone());
+        let lies = Arc::new(lies.map(AtomicBool::new));
+        let order =
+            Order { node: Arc::new(tokio::sync::Mutex::new(self)), tries: Arc::default(), time, lies };
+        let handed = fork::resubmit(Arc::new(view), ledger.clone(), witness, order);
+        tokio::time::timeout(WAIT, handed).await.expect("all of it, in time").unwrap();
+        ledger
+    }
+}
+
+/// Up to where in Raft's log a snapshot goes that begins now, and what it has.
+fn snapshot(machine: &LedgerMachine) -> (Option<Bytes>, Vec<Vec<u8>>) {
+    let Snapshot { applied, source } = machine.snapshot().unwrap();
+    let mut records = Vec::new();
+    let read = source.read(&[], &mut |record| {
+        records.push(record.to_vec());
+        Ok(())
+    });
+    read.unwrap();
+    (applied.position, records)
+}
+
+const ENTRIES: u64 = 6;
+
+#[tokio::test]
+async fn a_node_goes_back_whenever_it_is_killed() {
+    for to in 0..=ENTRIES {
+        let expected = Node::with(to).await;
+        for done in 0..4 {
+            let mut node = Node::with(ENTRIES).await;
+            assert_eq!(node.ledger.state().sequence, ENTRIES, "all entries are decided");
+            node.log.plan(to).await.unwrap();
+            // It was killed after so many halves of steps, of an entry each.
+            for half in 0..done {
+                let TruncationStep { to, left, position } =
+                    fork::step(to, 1, &node.world.view, &node.ledger, &node.log).unwrap();
+                if half % 2 == 0 {
+                    node.witness.leave(&left).await.unwrap();
+                } else {
+                    node.ledger.undo(to, position).await.unwrap();
+                }
+            }
+            assert_eq!(node.log.planned().unwrap(), Some(to));
+            assert_eq!(node.planned().await, Some(to));
+            let most = if done % 2 == 0 { 1 } else { usize::MAX };
+            let Node { world, ledger, log, witness, .. } = &node;
+            let cut = fork::truncate_fork_in_steps(most, to, &world.view, ledger, log, witness).await.unwrap();
+            assert_eq!(witness.times_left().unwrap(), 1, "however many steps it takes");
+            assert_eq!(node.log.planned().unwrap(), None);
+            // Before the first entry stand Raft's own.
+            let end = if to == 0 { 2 } else { to * 2 + 1 };
+            assert_eq!(cut as u64, ENTRIES * 2 + 1 - end);
+
+            assert_eq!(node.records(), expected.records(), "to {to}, {done} halves of steps done");
+            assert_eq!(node.ledger.position().unwrap().unwrap(), log_id(end).encode().unwrap());
+            assert_eq!(node.last().await, Some(log_id(end)));
+            assert!((to + 1..=ENTRIES).all(|sequence| node.ledger.block(sequence).unwrap().is_none()));
+            assert_eq!(node.log.read_committed().await.unwrap(), Some(log_id(end)));
+            assert_eq!(node.log.read_vote().await.unwrap(), Some(Vote::new(1, 0)), "it leads no more");
+            for number in 1..=4 {
+                let exchange = node.world.exchange(number);
+                assert_eq!(
+                    node.ledger.rounds(&exchange).unwrap(),
+                    expected.ledger.rounds(&exchange).unwrap()
+                );
+            }
+            let left: usize = node.witness.all_left().unwrap().len();
+            assert_eq!(left, [4, 3, 3, 3, 2, 1, 0][to as usize], "exchanges behind {to}");
+            let openings = node.witness.left_openings().unwrap();
+            let rounds: Vec<u32> = openings.iter().map(|(_, round)| round.get()).collect();
+            assert_eq!(rounds, [2, 3][..2].split_at([0, 0, 0, 1, 1, 2, 2][to as usize]).1, "behind {to}");
+
+            // It goes on from there, with other entries.
+            node.add(end + 1, Some(node.world.command(5, Verdict::Withdrawn).into())).await;
+            node.add(end + 2, Some(node.world.command(6, Verdict::Refused).into())).await;
+            let state = node.ledger.state();
+            assert_eq!((state.sequence, node.last().await), (to + 2, Some(log_id(end + 2))));
+            assert_eq!(merkle::root_from(&node.ledger, state.log.size()), Ok(state.log.root()));
+        }
+    }
+}
+
+#[tokio::test]
+async fn what_a_node_leaves_at_a_time_is_bounded() {
+    let node = Node::with(ENTRIES).await;
+    let step = |most| fork::step(1, most, &node.world.view, &node.ledger, &node.log).unwrap();
+    let all = step(usize::MAX);
+    assert_eq!((all.to, all.left.len()), (1, 5));
+    let [last, before, ..] = &all.left[..] else { panic!("five entries") };
+    let signed = last.exchanges[0].nro.len() + last.exchanges[0].evidence.as_ref().unwrap().len();
+    assert!(last.size() > signed, "{} bytes, {signed} of them signed", last.size());
+    let two = last.size() + before.size();
+    for (most, count) in [(0, 1), (two - 1, 1), (two, 2)] {
+        let TruncationStep { to, left, .. } = step(most);
+        assert_eq!((to, left.len() as u64), (ENTRIES - count, count), "at most {most} bytes");
+    }
+}
+
+/// Has everything ordered in the node's own log, openings at the second try.
+#[derive(Clone)]
+struct Order {
+    node: Arc<tokio::sync::Mutex<Node>>,
+    tries: Arc<AtomicU64>,
+    /// The time of all entries; none: what their places say.
+    time: Option<Timestamp>,
+    /// Whether the next evidence, expiry and opening are only said to be ordered.
+    lies: Arc<[AtomicBool; 3]>,
+}
+
+impl Order {
+    fn lies(&self, what: usize) -> bool {
+        self.lies[what].swap(false, Ordering::Relaxed)
+    }
+
+    async fn add(self, command: Command) {
+        let mut node = self.node.lock().await;
+        let index = node.last().await.unwrap().index + 1;
+        node.add_at(self.time.unwrap_or_else(|| after(10 + index)), index, Some(command)).await;
+    }
+}
+
+impl Resubmitter for Order {
+    fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>> {
+        if self.lies(usize::from(demand.verdict == Verdict::Expired)) {
+            return Box::pin(async { Ok(()) });
+        }
+        let (order, node) = (self.clone(), Arc::clone(&self.node));
+        Box::pin(async move {
+            let nro = Signed::<Nro>::parse(&demand.nro).unwrap();
+            order.add(demand.into()).await;
+            let standing = node.lock().await.ledger.standing(&nro.payload().terms.exchange()).unwrap();
+            if standing.is_some() { Ok(()) } else { Err("it decides nothing".to_owned()) }
+        })
+    }
+
+    fn due(&self, deadline: Timestamp) -> BoxFuture<'static, ()> {
+        assert_eq!(deadline, after(LIFETIME));
+        Box::pin(async {})
+    }
+
+    fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
+        if self.lies(2) {
+            return Box::pin(async { Ok(()) });
+        }
+        let tries = self.tries.fetch_add(1, Ordering::Relaxed);
+        let is_refused = match command {
+            // A revocation would come first, if nobody held it back.
+            Command::Upgrade(_) => tries < 6,
+            Command::Revoke(_) => false,
+            _ => tries.is_multiple_of(2),
+        };
+        if is_refused {
+            return Box::pin(async { Err("nobody leads".into()) });
+        }
+        Box::pin(self.clone().add(command).map(Ok))
+    }
+}
+
+#[tokio::test]
+async fn a_round_that_was_opened_in_a_branch_alone_is_opened_again() {
+    let node = Node::with(ENTRIES).await;
+    let exchange = node.world.exchange(2);
+    let before = leaves(&node.ledger, &exchange);
+    assert_eq!(before.len(), 3);
+    node.truncate_fork(1).await.unwrap();
+    assert_eq!(leaves(&node.ledger, &exchange), []);
+    let after = leaves(&node.resubmit(None, [false; 3]).await, &exchange);
+    // The first round's has the time of its entry; later ones are what the statements make of them.
+    assert_eq!(after[1..], before[1..]);
+    assert_eq!(after[0].verdict, before[0].verdict);
+}
+
+#[tokio::test]
+async fn what_operators_ordered_in_a_branch_comes_again() {
+    let mut node = Node::with(ENTRIES).await;
+    let certificate = node.world.recipient.chain.certificates()[0].clone();
+    let raise = node.world.upgrade(Level::NEWEST.get(), 3);
+    let (revoke, refused) =
+        (node.world.revocation(&node.world.recipient, 3), node.world.revocation(&node.world.sender, 1));
+    for (index, command) in (100..).zip([raise, revoke, refused]) {
+        node.add(index, Some(command)).await;
+    }
+    let (view, ledger) = (node.world.view.clone(), node.ledger.clone());
+    let is_revoked = || ledger.is_revoked(&Digest::of(&certificate)).unwrap();
+    assert!(is_revoked() && ledger.level(&view) == Level::NEWEST);
+    node.truncate_fork(1).await.unwrap();
+    assert!(!is_revoked() && ledger.level(&view) == Level::FIRST);
+    assert_eq!(node.witness.left_commands().unwrap().len(), 2, "what too few have approved is nothing");
+    node.resubmit(None, [false; 3]).await;
+    assert!(is_revoked() && ledger.level(&view) == Level::NEWEST);
+    let blocks = (2..=ledger.last()).map(|sequence| ledger.block(sequence).unwrap().unwrap());
+    let mut revoking = blocks.filter(|block| !block.revocations.is_empty());
+    assert!(revoking.all(|block| block.raised.is_some()), "servers of before know no revocations");
+}
+
+#[tokio::test]
+async fn what_opened_a_round_is_left_without_what_nobody_has_read() {
+    const BALLAST: usize = 1 << 20;
+    let mut node = Node::new().await;
+    let mut opened = Vec::new();
+    let verdicts =
+        [Verdict::Released, Verdict::Refused, Verdict::Expired, Verdict::Withdrawn, Verdict::Withdrawn];
+    for (number, verdict) in (1_u8..).zip(verdicts) {
+        let index = u64::from(number) * 2;
+        node.add(index, Some(node.world.command(number, Verdict::Withdrawn).into())).await;
+        let exchange = node.world.exchange(number);
+        let (world, first) = (&node.world, leaves(&node.ledger, &exchange)[0]);
+        let clock = after(if verdict == Verdict::Expired { 1100 } else { 900 });
+        let said = [0, 1, 2].map(|member| {
+            world.statement(member, (number, 2), clock, |said| {
+                said.receipt = (verdict == Verdict::Released).then(|| after(900));
+                // The last one is decided by a certificate.
+                said.certificate = (number == 5).then(|| world.certificate(first, &[0, 1, 2]));
+            })
+        });
+        let mut opening = world.opening(number, &said, &[verdict]);
+        for evidence in [&mut opening.receipt, &mut opening.withdrawal, &mut opening.refusal] {
+            evidence.get_or_insert_with(|| vec![0; BALLAST]);
+        }
+        node.add(index + 1, Some(Command::Round(opening))).await;
+        let leaf = leaves(&node.ledger, &exchange)[1];
+        assert_eq!(leaf.verdict, verdict);
+        opened.push(leaf);
+    }
+    node.truncate_fork(0).await.unwrap();
+    for leaf in opened {
+        let opening = node.witness.left_opening(&leaf.exchange, leaf.round).unwrap().unwrap();
+        assert!(opening.size() < BALLAST, "{}: {} bytes", leaf.verdict, opening.size());
+        let nro = round::nro(&opening).unwrap();
+        let again =
+            round::open(Level::NEWEST, &node.world.view, &nro, Round::FIRST, &opening, leaf.time).unwrap();
+        assert_eq!(again, leaf);
+    }
+}
+
+#[tokio::test]
+async fn what_came_too_late_after_a_branch_expires() {
+    let mut node = Node::new().await;
+    let verdicts = [Verdict::Released, Verdict::Withdrawn, Verdict::Released];
+    for (number, verdict) in (1..).zip(verdicts) {
+        let command = node.world.command(number, verdict);
+        node.add(1 + u64::from(number), Some(command.into())).await;
+    }
+    let signed = node.ledger.state().log.size();
+    node.truncate_fork(0).await.unwrap();
+    let exchanges = [1, 2, 3].map(|number| node.world.exchange(number));
+    // Deadline and grace have passed.
+    let ledger = node.resubmit(Some(after(2 * LIFETIME)), [false; 3]).await;
+    let decided = exchanges.map(|exchange| ledger.standing(&exchange).unwrap().unwrap().verdict);
+    assert_eq!(decided, [Verdict::Expired, Verdict::Withdrawn, Verdict::Expired]);
+    assert_eq!(ledger.state().log.size(), signed, "else it would sign nothing for as long");
+}
+
+#[tokio::test]
+async fn what_a_leader_only_says_it_ordered_is_handed_in_again() {
+    for (time, last) in [(None, Verdict::Released), (Some(after(2 * LIFETIME)), Verdict::Expired)] {
+        let node = Node::with(ENTRIES).await;
+        let exchanges = [2, 3, 4].map(|number| node.world.exchange(number));
+        // Behind that are two exchanges and the third round of another.
+        node.truncate_fork(3).await.unwrap();
+        let ledger = node.resubmit(time, [true; 3]).await;
+        let decided = exchanges.map(|exchange| {
+            let last = ledger.standing(&exchange).unwrap().expect("a verdict");
+            (last.round.get(), last.verdict)
+        });
+        assert_eq!(decided, [(3, Verdict::Released), (1, Verdict::Refused), (1, last)]);
+    }
+}
+
+fn leaves(ledger: &Ledger, exchange: &ExchangeId) -> Vec<Leaf> {
+    ledger.rounds(exchange).unwrap().iter().map(|exchange| exchange.leaf).collect()
+}
+
+#[tokio::test]
+async fn a_node_does_not_go_back_to_what_is_not_here() {
+    let mut node = Node::with(ENTRIES).await;
+    let refused = fork::truncate_fork(ENTRIES + 1, &node.world.view, &node.ledger, &node.log, &node.witness)
+        .await
+        .unwrap_err();
+    assert!(refused.to_string().contains("its block"), "{refused}");
+    node.log.purge(log_id(9)).await.unwrap();
+    let records = node.records();
+    for to in 0..3 {
+        let refused = node.truncate_fork(to).await.unwrap_err();
+        assert!(refused.to_string().contains("is missing"), "{refused}");
+    }
+    assert_eq!(node.records(), records, "nothing was changed");
+    assert!(node.witness.all_left().unwrap().is_empty());
+    node.log.plan(1).await.unwrap();
+    node.log.drop_plan().await.unwrap();
+    assert_eq!(node.log.planned().unwrap(), None, "for a ledger that was removed");
+    // The entry itself may be gone, if those behind it are here.
+    node.truncate_fork(4).await.unwrap();
+    assert_eq!((node.ledger.state().sequence, node.last().await), (4, Some(log_id(9))));
+}
+
+#[tokio::test]
+async fn a_node_does_not_go_back_once_a_snapshot_has_come() {
+    let (other, mut node) = (Node::with(4).await, Node::with(3).await);
+    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    assert_eq!(node.planned().await, Some(2));
+    // Raft purges the log, and has the snapshot installed: the node may be killed in between.
+    node.log.purge(log_id(9)).await.unwrap();
+    assert_eq!(node.planned().await, None);
+    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    let staging = node.ledger.stage().await.unwrap();
+    let position = other.ledger.position().unwrap().map(Bytes::from);
+    let ready = staging.finish(position, None, other.ledger.state()).await.unwrap();
+    ready.install().await.unwrap();
+    assert_eq!(node.planned().await, None);
+    assert_eq!((node.log.planned().unwrap(), node.ledger.state().sequence), (None, 4));
+}
+
+#[tokio::test]
+async fn a_node_does_not_go_back_behind_what_a_quorum_has_signed_since() {
+    let mut node = Node::with(ENTRIES).await;
+    node.set_checkpoint(2).await;
+    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    assert_eq!(node.planned().await, Some(2));
+    // Its votes are counted until it ends, and the log is purged by them.
+    node.set_checkpoint(4).await;
+    node.log.purge(log_id(7)).await.unwrap();
+    assert_eq!(node.planned().await, None);
+    assert_eq!((node.log.planned().unwrap(), node.ledger.state().sequence), (None, ENTRIES));
+}
+
+#[tokio::test]
+async fn a_snapshot_up_to_an_earlier_entry_is_the_one_that_was_taken_then() {
+    for to in 0..=ENTRIES {
+        let (mut then, node) = (Node::with(to).await, Node::with(ENTRIES).await);
+        if to < ENTRIES {
+            // Raft's own entry before the next one.
+            then.add(to * 2 + 2, None).await;
+        }
+        for node in [&then, &node] {
+            node.set_checkpoint(to).await;
+        }
+        assert_eq!(snapshot(&node.ending()), snapshot(&then.ending()), "up to entry {to}");
+    }
+}
+
+#[tokio::test]
+async fn where_the_log_lacks_what_comes_next_a_snapshot_goes_as_far_as_the_ledger() {
+    let mut node = Node::with(ENTRIES).await;
+    let (machine, all) = (node.ending(), Some(log_id(ENTRIES * 2 + 1).encode().unwrap()));
+    node.set_checkpoint(4).await;
+    // As far as it is purged, and further: then nobody could go on from there.
+    node.log.purge(log_id(9)).await.unwrap();
+    assert_eq!(snapshot(&machine).0, Some(log_id(10).encode().unwrap()));
+    node.log.purge(log_id(11)).await.unwrap();
+    assert_eq!(snapshot(&machine).0, all);
+    node.set_checkpoint(5).await;
+    assert_eq!(snapshot(&machine).0, all, "never less far again");
+}
+
+#[tokio::test]
+async fn a_node_plans_to_go_back_only_once_its_ledger_is_on_disk() {
+    let node = Node::with(2).await;
+    fork::plan(2, &node.ledger, &node.log).await.unwrap();
+    assert_eq!(node.log.planned().unwrap(), Some(2));
+    node.log.drop_plan().await.unwrap();
+    // From now on it can't be synced.
+    node.ledger.close().await.unwrap();
+    fork::plan(1, &node.ledger, &node.log).await.unwrap_err();
+    assert_eq!(node.log.planned().unwrap(), None, "a power cut could leave a ledger without that entry");
+}
+
+#[tokio::test]
+async fn what_was_cut_off_still_convicts() {
+    let node = Node::with(2).await;
+    node.truncate_fork(0).await.unwrap();
+    let Node { world, log, folder, .. } = node;
+    let first = |seconds, leader| {
+        let entry =
+            world.entry(leader, &State::empty(), after(seconds), &[world.command(1, Verdict::Released)]);
+        // Wherever it stands now.
+        let payload = EntryPayload::Normal(Proposal(Bytes::from(entry)));
+        Entry { log_id: LogId::new(CommittedLeaderId::new(2, 1), 40), payload }
+    };
+    let convicts = |log: &LogStore| {
+        assert!(equivocation::find(log, &[first(13, 0)]).unwrap().is_none(), "the same entry");
+        assert!(equivocation::find(log, &[first(14, 1)]).unwrap().is_none(), "another's");
+        let [held, found] = equivocation::find(log, &[first(14, 0)]).unwrap().expect("two of one leader");
+        assert_eq!((held.payload().time, found.payload().time), (after(13), after(14)));
+    };
+    convicts(&log);
+    drop(log);
+    convicts(&mocks::log(folder.path(), fixed_clock(1)).await);
+}
+
+#[tokio::test]
+async fn heads_that_contradict_each_other_convict_and_others_do_not() {
+    let node = Node::with(2).await;
+    let world = &node.world;
+    let options = blame::Options { trust: Arc::new(world.trust()), clock: || after(20) };
+    let (_, blame) = blame::Service::open(options, node.witness.clone()).unwrap();
+    let (view, ledger, log) = (Arc::new(world.view.clone()), node.ledger.clone(), node.log.clone());
+    let heads = EntryHeaders { view, ledger, log, blame: blame.clone() };
+    // Of the first entry, as this leader would have stamped it.
+    let first = |leader, seconds| {
+        let command = world.command(1, Verdict::Released);
+        entry::head(&world.entry(leader, &State::empty(), after(seconds), &[command])).unwrap()
+    };
+    let forged = Signed::sign(*first(0, 14).payload(), *first(0, 14).signer(), &world.identities[1]);
+    for harmless in [first(0, 13), first(1, 14), forged] {
+        assert_eq!(heads.compare(std::slice::from_ref(&harmless)).unwrap().len(), 0, "{harmless:?}");
+    }
+    assert_eq!(blame.records(), []);
+    let held = |seconds| {
+        let others = heads.compare(&[first(1, 14), first(0, seconds)]).unwrap();
+        others.iter().map(|head| head.payload().time).collect::<Vec<_>>()
+    };
+    assert_eq!(held(14), [after(13)]);
+    assert_eq!(blame.records().len(), 1);
+    assert!(blame.is_blamed(0));
+    // And when it is here no more.
+    assert_eq!(heads.log.cut_off().len(), 0);
+    node.truncate_fork(0).await.unwrap();
+    assert_eq!((held(15), heads.log.cut_off().len()), (vec![after(13)], 2));
+}
+
+#[tokio::test]
+async fn each_branch_that_was_left_keeps_its_own_evidence() {
+    let mut node = Node::new().await;
+    let exchange = node.world.exchange(1);
+    let receipt = node.see_receipt(1, after(9)).await;
+    let answers = [Verdict::Withdrawn, Verdict::Refused].map(|verdict| node.world.command(1, verdict));
+    for answer in &answers {
+        // Each in the exchange's first round.
+        let index = node.last().await.unwrap().index + 1;
+        node.add(index, Some(answer.clone().into())).await;
+        assert_eq!(leaves(&node.ledger, &exchange).len(), 1);
+        node.truncate_fork(0).await.unwrap();
+    }
+    let left = node.witness.left(&exchange).unwrap();
+    assert!(left.len() == 2 && answers.iter().all(|answer| left.contains(answer)), "{left:?}");
+    assert_eq!(node.witness.receipt(&exchange).unwrap(), Some(receipt));
+}
+
+#[tokio::test]
+async fn what_the_witness_store_drops_and_notes_is_synced() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let db = open(&folder.path().join("witness"), WitnessStore::COLUMNS).await;
+    let noted = Noted::default();
+    let disk = Disk(db.clone(), note(&noted));
+    let (writer, _) = Writer::start_with(disk, Store::Witness, |_| {}).unwrap();
+    let mut share = NoShare { commitment: world.view.constitution().commitment.clone(), damage: None };
+    let (witness, _) = WitnessStore::open(db, writer, &mut share).await.unwrap();
+    noted.lock().clear();
+    witness.note(KeyId::new([7; 32]), 1, &[1]);
+    witness.write_newest().await.unwrap();
+    witness.drop_signed(&[], 2).await.unwrap();
+    assert_eq!(*noted.lock(), [Durability::Synced; 2]);
+}
+
+#[tokio::test]
+async fn what_the_ledger_drops_the_witness_store_drops_too() {
+    let mut node = Node::with(ENTRIES).await;
+    let id = |number| node.world.exchange(number);
+    let [twice, refused, last] = [2, 3, 4].map(id);
+    let receipt = node.see_receipt(3, after(12)).await;
+    node.truncate_fork(1).await.unwrap();
+    for (index, number, verdict) in
+        [(4, 2, Verdict::Withdrawn), (5, 3, Verdict::Refused), (6, 4, Verdict::Released)]
+    {
+        node.add(index, Some(node.world.command(number, verdict).into())).await;
+    }
+    let of = |exchange| node.witness.left(exchange).unwrap().len();
+    assert_eq!([&twice, &refused, &last].map(of), [3, 1, 1]);
+    assert_eq!(node.witness.left_openings().unwrap().len(), 2);
+
+    // All that was decided a second before the last entry, or earlier.
+    node.retention(Span::from_seconds(1)).drop_due().await.unwrap();
+    assert_eq!([&twice, &refused, &last].map(of), [0, 0, 1]);
+    assert_eq!(node.witness.left_openings().unwrap().len(), 0);
+    assert_eq!(node.witness.receipt(&refused).unwrap(), Some(Receipt { signed: None, ..receipt }));
+    let kept = node.witness.receipt(&last).unwrap().unwrap();
+    assert!(kept.signed.is_some(), "{kept:?}");
+    assert_eq!((node.witness.kept_from().unwrap(), node.ledger.kept_from().unwrap()), (4, 4));
+}
+
+#[tokio::test]
+async fn erasures_are_rare_and_only_after_a_drop() {
+    let node = Node::with(ENTRIES).await;
+    // Each is a new service, as after a restart. The pause is ten seconds.
+    let retention = || node.retention(Span::from_seconds(300));
+    let drop_until = async |seconds: u64| {
+        node.ledger.advance_retention_time(after(300 + seconds));
+        retention().drop_due().await.unwrap();
+    };
+    let erases = async |seconds| retention().erase_due(after(seconds)).await.unwrap();
+    assert!(!erases(0).await);
+    drop_until(13).await;
+    assert!(erases(0).await && !erases(50).await);
+    drop_until(15).await;
+    assert!(!erases(9).await && erases(10).await);
+}
+
+#[tokio::test]
+async fn what_never_got_a_verdict_is_dropped_too() {
+    let mut node = Node::with(ENTRIES).await;
+    let id = |number| node.world.exchange(number);
+    let [decided, twice, last, never] = [1, 2, 4, 5].map(id);
+    for number in [1, 5] {
+        node.see_receipt(number, after(12)).await;
+    }
+    // The others' log has only the first of its exchanges, and one that expired.
+    node.truncate_fork(1).await.unwrap();
+    let expired = node.world.command(6, Verdict::Expired);
+    node.add_at(after(2 * LIFETIME), 4, Some(expired.into())).await;
+
+    let signed = |exchange| node.witness.receipt(exchange).unwrap().unwrap().signed.is_some();
+    let left = || (node.witness.all_left().unwrap().len(), node.witness.left_openings().unwrap().len());
+    for (retention, kept, branch) in [(LIFETIME + 1, true, (3, 2)), (LIFETIME, false, (0, 0))] {
+        node.retention(Span::from_seconds(retention)).drop_undecided(2).await.unwrap();
+        assert_eq!([&decided, &last, &never].map(signed), [true, kept, kept]);
+        assert_eq!((left(), node.witness.left(&twice).unwrap().is_empty()), (branch, !kept));
+    }
+    assert_eq!(node.witness.receipt(&never).unwrap(), Some(Receipt { seen: after(12), signed: None }));
+}
+
+#[tokio::test]
+async fn what_never_got_a_verdict_is_dropped_however_much_there_is() {
+    let mut node = Node::new().await;
+    for number in 1..=12 {
+        node.see_receipt(number, after(12)).await;
+    }
+    let expired = node.world.command(7, Verdict::Expired);
+    node.add_at(after(2 * LIFETIME), 2, Some(expired.into())).await;
+    node.retention(Span::from_seconds(LIFETIME)).drop_undecided(5).await.unwrap();
+    let is_kept = |number: &u8| {
+        let receipt = node.witness.receipt(&node.world.exchange(*number)).unwrap();
+        receipt.unwrap().signed.is_some()
+    };
+    let kept: Vec<u8> = (1..=12).filter(is_kept).collect();
+    assert_eq!(kept, [7], "which has a verdict");
+
+    // What comes once the ledger has dropped its own stays no longer.
+    let service = node.retention(Span::from_millis(0));
+    service.drop_due().await.unwrap();
+    node.see_receipt(7, after(12)).await;
+    service.drop_undecided(5).await.unwrap();
+    assert!(!is_kept(&7));
+}

@@ -1,0 +1,55 @@
+//! Waiting for what comes in a moment where all is well, and perhaps after days.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use fairpost_proto::ids::Timestamp;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use crate::host::clock;
+
+const SOONEST: Duration = Duration::from_millis(50);
+const RAREST: Duration = Duration::from_secs(30);
+/// How long to wait before a disk that has failed is tried again.
+const AGAIN: Duration = Duration::from_secs(5);
+
+/// Pauses between looks: each is a tenth of the time so far.
+pub(super) struct Backoff(Instant);
+
+impl Backoff {
+    pub(super) fn new() -> Self {
+        Self(Instant::now())
+    }
+
+    pub(super) fn waited(&self) -> Duration {
+        self.0.elapsed()
+    }
+
+    pub(super) async fn pause(&self) {
+        sleep((self.waited() / 10).clamp(SOONEST, RAREST)).await;
+    }
+}
+
+/// Waits until this time is over, by a clock that may be set meanwhile.
+pub(super) async fn until(time: Timestamp) {
+    while let Some(left) = time.millis().checked_sub(clock::now().millis()) {
+        sleep(Duration::from_millis(left + 1).min(AGAIN)).await;
+    }
+}
+
+/// Does work for a thread until it is done.
+pub(super) async fn persist<T: Send + 'static, E: Display + Send + 'static>(
+    what: &str,
+    work: impl FnOnce() -> Result<T, E> + Clone + Send + 'static,
+) -> T {
+    loop {
+        match tokio::task::spawn_blocking(work.clone()).await {
+            Ok(Ok(done)) => return done,
+            Ok(Err(error)) => warn!(%error, what, "a reconfiguration step failed; retrying"),
+            // The process ends.
+            Err(_) => {}
+        }
+        sleep(AGAIN).await;
+    }
+}

@@ -1,0 +1,207 @@
+//! Spans: what a request goes through on all nodes, for a collector that speaks OTLP.
+//!
+//! # Specification
+//!
+//! Nothing is made unless `telemetry.otlp` says where the collector is. Then of so many requests for a verdict one is traced:
+//!
+//! | span | on | what it is |
+//! |---|---|---|
+//! | `submit` | the contact | all of it |
+//! | `admit` | the contact | what persons signed is checked, in turn |
+//! | `order` | the contact | until the ledger has decided |
+//! | `forward` | the leader | a command that came from another member |
+//! | `entry` | the leader | until the command's entry is applied |
+//! | `votes` | the contact, and whoever gives a share | until it has the votes of a quorum |
+//! | `shares` | the contact | until the token is made |
+//! | `share` | whoever gives one | until it is given |
+//! | `token` | the contact | shares are combined, the token is verified |
+//!
+//! Between members the context goes along as `traceparent` (W3C Trace Context) in the metadata of calls. A call that carries several
+//! requests has one for each, [`MOST`] at most; what follows on the other side stands under the first.
+//!
+//! # Guarantees
+//!
+//! - Contexts are taken from members only: no party decides what is traced.
+//! - Spans hold an exchange's id, verdicts and counts, and nothing of persons or mails (test `spans_of_one_request_come_from_several_nodes`).
+//! - A collector that is slow or away loses spans, and delays nothing.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use opentelemetry::trace::{
+    SpanContext, SpanId, TraceContextExt as _, TraceFlags, TraceId, TraceState, TracerProvider as _,
+};
+use opentelemetry::{Context, KeyValue};
+use opentelemetry_otlp::{ExporterBuildError, SpanExporter, WithExportConfig as _};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tracing::level_filters::LevelFilter;
+use tracing::{Span, Subscriber};
+use tracing_opentelemetry::OpenTelemetrySpanExt as _;
+use tracing_subscriber::Layer;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::registry::LookupSpan;
+
+/// The target of all spans. At the usual level of logs they are none of a log's business.
+pub const TARGET: &str = "fairpost_trace";
+/// How many contexts go along with one call.
+pub const MOST: usize = 8;
+
+/// The metadata that holds a context.
+const KEY: &str = "traceparent";
+/// How long an export may take, and the last one when the node stops.
+const EXPORT_TIME: Duration = Duration::from_secs(5);
+
+/// A step of the request that is traced just now; nothing where none is.
+macro_rules! step {
+    ($($what:tt)+) => {
+        if tracing::Span::current().is_none() {
+            tracing::Span::none()
+        } else {
+            tracing::debug_span!(target: $crate::host::spans::TARGET, $($what)+)
+        }
+    };
+}
+pub(crate) use step;
+
+pub struct Exporter(SdkTracerProvider);
+
+impl Exporter {
+    /// Has one of so many requests of the node with this name traced, for this collector. Must be called in a Tokio runtime.
+    pub fn start(node: String, collector: SocketAddr, one_in: u32) -> Result<Self, ExporterBuildError> {
+        let exporter = SpanExporter::builder()
+            .with_tonic()
+            .with_endpoint(format!("http://{collector}"))
+            .with_timeout(EXPORT_TIME)
+            .build()?;
+        let resource = Resource::builder_empty().with_service_name("fairpost").with_attributes([
+            KeyValue::new("service.instance.id", node),
+            KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+        ]);
+        let share = Sampler::TraceIdRatioBased(1.0 / f64::from(one_in.max(1)));
+        let provider = SdkTracerProvider::builder()
+            .with_batch_exporter(exporter)
+            .with_resource(resource.build())
+            .with_sampler(Sampler::ParentBased(Box::new(share)))
+            .build();
+        Ok(Self(provider))
+    }
+
+    /// What takes the spans, and nothing else.
+    pub fn layer<S>(&self) -> impl Layer<S> + use<S>
+    where
+        S: Subscriber + for<'span> LookupSpan<'span>,
+    {
+        tracing_opentelemetry::layer()
+            .with_tracer(self.0.tracer("fairpost"))
+            .with_location(false)
+            .with_threads(false)
+            .with_tracked_inactivity(false)
+            .with_target(false)
+            .with_filter(Targets::new().with_target(TARGET, LevelFilter::DEBUG))
+    }
+
+    pub async fn stop(self) {
+        // What can't be sent now is lost, as it would be otherwise.
+        let _ = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(EXPORT_TIME)).await;
+    }
+}
+
+/// The context of a span on another node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteParent(SpanContext);
+
+impl RemoteParent {
+    /// That of the span we are in, if it is traced.
+    pub fn current() -> Option<Self> {
+        let span = Span::current();
+        if span.is_none() {
+            return None;
+        }
+        let context = span.context().span().span_context().clone();
+        (context.is_valid() && context.is_sampled()).then_some(Self(context))
+    }
+
+    fn to_text(&self) -> String {
+        format!("00-{}-{}-01", self.0.trace_id(), self.0.span_id())
+    }
+
+    /// Version 0 of W3C Trace Context, as members write it.
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split('-');
+        let [version, trace, span, flags] = [(); 4].map(|()| parts.next().unwrap_or_default());
+        let lower = |part: &str, length| {
+            part.len() == length && part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        };
+        if (version, flags) != ("00", "01") || parts.next().is_some() || !lower(trace, 32) || !lower(span, 16)
+        {
+            return None;
+        }
+        let (trace, span) = (TraceId::from_hex(trace).ok()?, SpanId::from_hex(span).ok()?);
+        let context = SpanContext::new(trace, span, TraceFlags::SAMPLED, true, TraceState::NONE);
+        context.is_valid().then_some(Self(context))
+    }
+}
+
+/// Has contexts go along with a call.
+pub fn attach(metadata: &mut MetadataMap, parents: impl IntoIterator<Item = RemoteParent>) {
+    for parent in parents.into_iter().take(MOST) {
+        if let Ok(value) = MetadataValue::try_from(parent.to_text()) {
+            metadata.append(KEY, value);
+        }
+    }
+}
+
+/// The contexts that came along with a member's call. What is malformed is none.
+pub fn attached(metadata: &MetadataMap) -> Vec<RemoteParent> {
+    let values = metadata.get_all(KEY).iter().take(MOST);
+    values.filter_map(|value| RemoteParent::parse(value.to_str().ok()?)).collect()
+}
+
+/// A span for each of these contexts.
+pub fn under(parents: &[RemoteParent], span: impl Fn() -> Span) -> Vec<Span> {
+    let each = parents.iter().map(|RemoteParent(context)| {
+        let span = span();
+        // It fails where nobody takes the span.
+        let _ = span.set_parent(Context::new().with_remote_span_context(context.clone()));
+        span
+    });
+    each.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_context_comes_out_as_it_went_in_and_nothing_else_does() {
+        let text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+        let parent = RemoteParent::parse(text).unwrap();
+        let mut metadata = MetadataMap::new();
+        attach(&mut metadata, vec![parent.clone(); MOST + 3]);
+        metadata.append(KEY, MetadataValue::from_static("rubbish"));
+        assert_eq!(attached(&metadata), vec![parent; MOST]);
+        assert_eq!(metadata.get(KEY).unwrap(), text);
+        for wrong in [
+            "",
+            "00",
+            "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331",
+            "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00",
+            "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01-x",
+            "01-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+            "00-00000000000000000000000000000000-b7ad6b7169203331-01",
+            "00-0af7651916cd43dd8448eb211c80319c-0000000000000000-01",
+            "00-0AF7651916CD43DD8448EB211C80319C-b7ad6b7169203331-01",
+            "00-+af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+        ] {
+            assert_eq!(RemoteParent::parse(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn without_a_collector_there_is_nothing_to_go_along() {
+        assert_eq!(RemoteParent::current(), None);
+        assert!(step!("votes").is_none());
+    }
+}

@@ -1,0 +1,57 @@
+//! What has come of a snapshot that broke off.
+//!
+//! A snapshot ends with the leader that sends it. If there is an election more often than one takes, a server that was away would never come back:
+//! so the next one goes on where it broke off, whoever sends it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime;
+
+use crate::ledger::{Block, LedgerPosition, Progress};
+use crate::store::StagingGeneration;
+
+/// How long it is kept, on a disk that may have little room.
+const KEPT: Duration = Duration::from_secs(600);
+
+/// The beginning of a ledger, beside the own one.
+pub(super) struct PartialLedger {
+    /// Where it ends; none if it is empty.
+    pub(super) progress: Option<Progress>,
+    pub(super) staging: StagingGeneration,
+    pub(super) last: Option<Block>,
+}
+
+impl PartialLedger {
+    pub(super) fn held(&self) -> Option<LedgerPosition> {
+        self.progress.as_ref().map(Progress::held)
+    }
+}
+
+/// The last snapshot that broke off, if it is still there.
+#[derive(Clone, Default)]
+pub(super) struct PartialSnapshot(Arc<Mutex<Option<PartialLedger>>>);
+
+impl PartialSnapshot {
+    /// Up to where it goes.
+    pub(super) fn held(&self) -> Option<LedgerPosition> {
+        self.0.lock().as_ref().and_then(PartialLedger::held)
+    }
+
+    pub(super) fn take(&self) -> Option<PartialLedger> {
+        self.0.lock().take()
+    }
+
+    pub(super) fn keep(&self, part: PartialLedger) {
+        let (held, all) = (part.held(), Arc::downgrade(&self.0));
+        *self.0.lock() = Some(part);
+        runtime::Handle::current().spawn(async move {
+            tokio::time::sleep(KEPT).await;
+            let Some(all) = all.upgrade() else { return };
+            let over = all.lock().take_if(|part| part.held() == held);
+            // Removing a database takes a while.
+            tokio::task::spawn_blocking(move || drop(over));
+        });
+    }
+}

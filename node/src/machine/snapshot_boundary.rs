@@ -1,0 +1,73 @@
+//! Up to where this node's snapshots go.
+//!
+//! # Specification
+//!
+//! To the last entry after which a quorum has signed the log, as this node can show: whoever takes the snapshot believes nothing else.
+//! On later ones there may never be enough votes, because they decide nothing, or because a server withheld its vote and is gone. What
+//! comes behind that entry, Raft sends.
+//!
+//! # Relies on
+//!
+//! - The log is not purged behind that entry (`server::Unvoted`).
+//!
+//! # Guarantees
+//!
+//! - The records are those that there were before the next entry was applied
+//!   (`a_snapshot_up_to_an_earlier_entry_is_the_one_that_was_taken_then`).
+//! - No snapshot ends before the last one did. Where the log has lost what comes behind the entry, as one that came about anew, it goes as
+//!   far as the ledger (`where_the_log_lacks_what_comes_next_a_snapshot_goes_as_far_as_the_ledger`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+
+use crate::consensus::LogStore;
+use crate::consensus::machine::Error;
+use crate::store::{Ledger, Records};
+use crate::witness::store::Store;
+
+/// Tells up to where snapshots go.
+#[derive(Clone)]
+pub struct SnapshotBoundary {
+    witness: Store,
+    log: LogStore,
+    /// The last entry of the one that went furthest.
+    furthest: Arc<AtomicU64>,
+}
+
+impl SnapshotBoundary {
+    /// By what this witness store has votes for, where this log has the rest.
+    pub fn new(witness: Store, log: LogStore) -> Self {
+        Self { witness, log, furthest: Arc::default() }
+    }
+
+    /// Those of the ledger's records that go into a snapshot.
+    pub(super) fn cut(&self, ledger: &Ledger, records: Records) -> Result<Records, Error> {
+        let vouched = self.witness.checkpoint().max(ledger.taken());
+        let end = vouched.max(self.furthest.load(Ordering::SeqCst));
+        let place = if end < records.sequence() { self.place(ledger, end)? } else { None };
+        let records = match place {
+            Some(position) => records
+                .up_to(end, &position)
+                .map_err(|error| Error::new("reading an earlier state of the ledger", error))?,
+            None => records,
+        };
+        self.furthest.fetch_max(records.sequence(), Ordering::SeqCst);
+        Ok(records)
+    }
+
+    /// Up to where Raft's log was applied before the entry behind this one; none if the log does not have that any more.
+    fn place(&self, ledger: &Ledger, sequence: u64) -> Result<Option<Bytes>, Error> {
+        let next = ledger.block(sequence.saturating_add(1));
+        let next = next.map_err(|error| Error::new("reading the ledger", error))?.map(|next| next.index);
+        let Some((next, before)) = next.and_then(|next| Some((next, next.checked_sub(1)?))) else {
+            return Ok(None);
+        };
+        let reading = |error| Error::new("reading the log", error);
+        // In this order: while the next entry is there, nothing behind the position was purged.
+        let position = self.log.position(Some(before)).map_err(reading)?;
+        let there = self.log.first_seen(next).map_err(reading)?.is_some();
+        Ok(position.filter(|_| there))
+    }
+}

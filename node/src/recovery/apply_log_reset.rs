@@ -1,0 +1,160 @@
+//! Beginning an era: how a node goes back to where its ledger parts from the one with which the members begin anew.
+//!
+//! # Specification
+//!
+//! An era begins behind one entry of one member's ledger ([`fairpost_proto::era`]). When a node starts again for it, before Raft does:
+//!
+//! 1. It finds the last landmark of that ledger that its own has as well, and undoes all behind that. Blocks and evidence go to the witness store, as
+//!    where a node [leaves a branch](super::fork), and are handed in again.
+//! 2. Its log begins anew, empty, with [numbers](crate::consensus::reset_numbering) above all earlier ones. A node that has the entry at which the era begins
+//!    can be elected; one that lacks it gets a snapshot, and believes it, since the start names its history.
+//!
+//! # Guarantees
+//!
+//! - Each step is on disk before the next, and can be done again (`an_era_begins_whenever_a_node_is_killed`).
+//! - Nothing that this node has signed, or holds certificates of, is forgotten: verdicts do not depend on where an era begins.
+
+use std::collections::BTreeMap;
+
+use fairpost_proto::cose::Signed;
+use fairpost_proto::era::{self, Beginning, Landmark};
+use fairpost_proto::ids::Digest;
+use fairpost_proto::view::View;
+use tracing::warn;
+
+use super::fork;
+use crate::consensus::reset_numbering::ResetPosition;
+use crate::consensus::{CodecError, LogStore, Member};
+use crate::ledger::{ClaimedPosition, State};
+use crate::store::Ledger;
+use crate::witness::store::Store;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Start(#[from] era::Error),
+    #[error(transparent)]
+    Back(#[from] fork::Error),
+    #[error(transparent)]
+    Position(#[from] CodecError),
+}
+
+macro_rules! through_fork {
+    ($($source:ty),*) => {
+        $(impl From<$source> for Error {
+            fn from(error: $source) -> Self {
+                Self::Back(error.into())
+            }
+        })*
+    };
+}
+
+through_fork!(crate::consensus::LogError, crate::store::Error, crate::witness::store::Error);
+
+impl From<fairpost_proto::cose::Error> for Error {
+    fn from(error: fairpost_proto::cose::Error) -> Self {
+        Self::Start(error.into())
+    }
+}
+
+/// What a node has on disk, and who its fellows are.
+pub struct ResetContext<'a> {
+    pub view: &'a View,
+    pub ledger: &'a Ledger,
+    pub log: &'a LogStore,
+    pub witness: &'a Store,
+    pub voters: BTreeMap<u64, Member>,
+}
+
+/// Begins the era that is planned, if one is. Gives how the log's era has begun; none in the first.
+///
+/// # Errors
+///
+/// If the disk fails, or what it says is damaged.
+pub async fn resume(parts: &ResetContext<'_>) -> Result<Option<Beginning>, Error> {
+    resume_by(fork::STEP, parts).await
+}
+
+/// The same, undoing about `most` bytes at a time.
+pub(crate) async fn resume_by(most: usize, parts: &ResetContext<'_>) -> Result<Option<Beginning>, Error> {
+    if let Some(start) = parts.log.planned_era()? {
+        let beginning = read(parts.view, &start)?;
+        begin(most, start, &beginning, parts).await?;
+    }
+    parts.log.era_start()?.map(|start| read(parts.view, &start)).transpose()
+}
+
+fn read(view: &View, start: &[u8]) -> Result<Beginning, Error> {
+    Ok(era::check(view, &Signed::parse(start)?)?)
+}
+
+async fn begin(most: usize, start: Vec<u8>, beginning: &Beginning, parts: &ResetContext<'_>) -> Result<(), Error> {
+    let ResetContext { view, ledger, log, witness, voters } = parts;
+    let (number, first) = (beginning.era, first(beginning));
+    let to = common(ledger, beginning)?;
+    let is_whole = to == first.sequence;
+    let footing = ResetPosition::new(number, is_whole, voters.clone())?;
+    let leaves = ledger.state().sequence > to;
+    warn!(
+        era = number,
+        at = first.sequence,
+        to,
+        "the members have reset the Raft log: continuing from the last common entry"
+    );
+    loop {
+        let held = |sequence| fork::held(to, sequence, view, ledger, log).map(|(left, _)| left);
+        let (last, left) = fork::newest(to, most, ledger, held)?;
+        witness.leave(&left).await?;
+        ledger.undo_into(last, &footing).await?;
+        if last == to {
+            break;
+        }
+    }
+    // What the last era brought about shows whether it was in vain.
+    let vain = if progressed_since_reset(parts)? { 1 } else { log.unsuccessful_resets()?.saturating_add(1) };
+    witness.reset_checkpoint(to).await?;
+    if leaves {
+        witness.count_left().await?;
+    }
+    let kept = if to == 0 { None } else { ledger.block(to)?.map(|block| block.index) };
+    log.begin_era(start, (number, is_whole), kept, vain).await?;
+    Ok(())
+}
+
+/// Whether the log is vouched for beyond where its era began.
+pub(super) fn progressed_since_reset(parts: &ResetContext<'_>) -> Result<bool, Error> {
+    let Some(start) = parts.log.era_start()? else { return Ok(true) };
+    Ok(parts.witness.checkpoint() > first(&read(parts.view, &start)?).sequence)
+}
+
+/// The entry behind which an era begins.
+pub fn first(beginning: &Beginning) -> Landmark {
+    let none = Landmark { sequence: 0, history: State::empty().history };
+    beginning.landmarks.first().copied().unwrap_or(none)
+}
+
+/// Where everybody's ledger stands that has that entry: a snapshot up to there needs no other witnesses.
+///
+/// # Errors
+///
+/// If a member's name is longer than any is.
+pub fn agreed(beginning: &Beginning) -> Result<ClaimedPosition, CodecError> {
+    let Landmark { sequence, history } = first(beginning);
+    let position = ResetPosition::new(beginning.era, true, BTreeMap::new())?.position;
+    Ok(ClaimedPosition { position, sequence, history })
+}
+
+/// The last landmark that this ledger has, too.
+fn common(ledger: &Ledger, beginning: &Beginning) -> Result<u64, Error> {
+    for Landmark { sequence, history } in &beginning.landmarks {
+        if self::history(ledger, *sequence)? == Some(*history) {
+            return Ok(*sequence);
+        }
+    }
+    Ok(0)
+}
+
+/// All that led to this entry, if it is here.
+pub(super) fn history(ledger: &Ledger, sequence: u64) -> Result<Option<Digest>, Error> {
+    Ok(ledger.block(sequence)?.map(|block| block.history))
+}

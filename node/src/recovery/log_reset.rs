@@ -1,0 +1,363 @@
+//! Healing: how members that stand still begin the log anew.
+//!
+//! # Specification
+//!
+//! A leader that lies can leave honest members with logs in which they can't go on together, also after each has gone back as far as it may
+//! ([`super::fork`]). So where something waits in vain, though a quorum is there, they begin another era ([`fairpost_proto::era`]):
+//!
+//! 1. A member **stalls** while a command waits to be ordered, or the log has grown, and no quorum signs a longer one.
+//!    That time counts only while this member is healthy, and a quorum of healthy members answers promptly. It calls for
+//!    the next era after seconds if there is a sign of a fork, else after minutes. Who hears more than `f` calls calls as
+//!    well. A checkpoint withdraws the call.
+//! 2. The member whose turn it is signs the start with the calls of a quorum. If it does not, the next one's turn comes in the era behind that.
+//! 3. Whoever is shown a start writes it down, and starts again for it ([`super::apply_log_reset`]). Who was away is shown it by those who have begun: a member that
+//!    hears no leader asks.
+//!
+//! If nothing comes about in the new era either, the next one begins after twice the time: of `f + 1` starters in a row one is honest.
+//!
+//! # Relies on
+//!
+//! Levels above the first: an earlier version knows of no eras, and a cluster may still have it at level 1.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use ed25519_dalek::SigningKey;
+use fairpost_proto::chain::key_id;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::era::{self, Beginning, Call, EraId, LANDMARKS, Landmark};
+use fairpost_proto::level::Level;
+use fairpost_proto::view::View;
+use futures::future::join_all;
+use metrics::{Unit, describe_gauge, gauge};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{sleep_until, timeout};
+use tracing::{debug, error, info, warn};
+
+use super::apply_log_reset::{first, history};
+use super::stall_detection::{ResetVotes, ClusterObservation, StallDetector, StallTimer};
+use crate::consensus::{self, LogStore};
+use crate::host::shutdown::halted;
+use crate::host::{ticker, clock};
+use crate::members::{LogResetStatus, Members};
+use crate::store::Ledger;
+use crate::witness;
+
+/// How often a member looks whether it stands still.
+const EVERY: Duration = Duration::from_secs(1);
+/// After what time without a leader, or standing still, it asks whether the others have begun another era.
+const ASKS: Duration = Duration::from_secs(2);
+/// How long others may call before it does so, too.
+const FOLLOWS: Duration = Duration::from_secs(2);
+/// How long a healthy member takes at most for an answer or a synced write.
+const PROMPT: Duration = Duration::from_secs(1);
+/// How long a member counts as healthy after it has checked that. A look may wait for a silent member meanwhile.
+const HEALTHY: Duration = Duration::from_secs(4);
+/// After what time it signs its call anew, with a later clock.
+const AGAIN: Duration = Duration::from_secs(15);
+
+/// Commands of parties that wait to be ordered. Clones count the same.
+#[derive(Clone, Debug, Default)]
+pub struct PendingCommands(Arc<AtomicUsize>);
+
+/// One that waits, until this is dropped.
+pub struct PendingGuard(PendingCommands);
+
+impl Drop for PendingGuard {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl PendingCommands {
+    pub fn enter(&self) -> PendingGuard {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        PendingGuard(self.clone())
+    }
+
+    fn is_any(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+}
+
+pub struct Options {
+    pub view: Arc<View>,
+    pub index: u16,
+    pub identity: Arc<SigningKey>,
+    pub ledger: Ledger,
+    pub log: LogStore,
+    pub witness: witness::Handle,
+    pub consensus: consensus::Handle,
+    pub members: Arc<dyn Members>,
+    pub waiting: PendingCommands,
+    /// Whether the disk has room for new exchanges.
+    pub has_room: Box<dyn Fn() -> bool + Send + Sync>,
+    /// How the era that runs has begun; none: it is the first.
+    pub beginning: Option<Beginning>,
+    /// Hears that this node is to start again for another era.
+    pub begins: watch::Sender<bool>,
+}
+
+struct Inner {
+    options: Options,
+    calls: Mutex<ResetVotes>,
+    /// This member's call, and when it was signed.
+    own: Mutex<Option<(Signed<Call>, Instant)>>,
+    /// When this member last found itself healthy.
+    healthy_at: Mutex<Option<Instant>>,
+    /// Whether another member has asked since the last look.
+    was_asked: AtomicBool,
+}
+
+/// Who answers the other members. Clones are the same.
+#[derive(Clone)]
+pub struct Handle(Arc<Inner>);
+
+/// Why a look failed, for the log.
+type Problem = Box<dyn std::error::Error + Send + Sync>;
+
+impl Handle {
+    pub fn new(options: Options) -> Self {
+        let running = options.beginning.as_ref().map_or(0, |beginning| beginning.era);
+        gauge!("fairpost_era").set(f64::from(running));
+        let calls = Mutex::new(ResetVotes::new(Arc::clone(&options.view), options.index, running));
+        let (own, healthy_at, was_asked) = Default::default();
+        Self(Arc::new(Inner { options, calls, own, healthy_at, was_asked }))
+    }
+
+    /// The era that runs here.
+    pub fn running(&self) -> u32 {
+        self.0.calls.lock().running()
+    }
+
+    /// Takes what a member tells, and gives what this one has to tell. A member that is not known to be healthy tells
+    /// only of a later era: an answer counts towards the quorum that should make progress.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub async fn answer(&self, from: u16, news: LogResetStatus) -> Result<Option<LogResetStatus>, consensus::LogError> {
+        let theirs = news.era;
+        self.0.was_asked.store(true, Ordering::Relaxed);
+        self.hear(from, news).await;
+        let mut own = self.news()?;
+        if theirs < own.era {
+            return Ok(Some(own));
+        }
+        own.start.clear();
+        Ok(self.0.healthy_at.lock().is_some_and(|at| at.elapsed() < HEALTHY).then_some(own))
+    }
+
+    /// What this member has to tell.
+    fn news(&self) -> Result<LogResetStatus, consensus::LogError> {
+        let call = self.0.own.lock().as_ref().map(|(call, _)| call.bytes().to_vec()).unwrap_or_default();
+        let start = self.0.options.log.era_start()?.unwrap_or_default();
+        Ok(LogResetStatus { era: self.running(), call, start })
+    }
+
+    async fn hear(&self, from: u16, news: LogResetStatus) {
+        match Signed::parse(&news.call) {
+            Ok(call) => self.0.calls.lock().hear(from, call, clock::now(), Instant::now()),
+            Err(_) => self.0.calls.lock().withdraw(from),
+        }
+        if !news.start.is_empty() {
+            self.consider(from, &news.start).await;
+        }
+    }
+
+    /// Has this node begin an era that a member shows, if it should.
+    async fn consider(&self, from: u16, start: &[u8]) {
+        let Options { view, log, witness, begins, .. } = &self.0.options;
+        let checked = Signed::<era::Start>::parse(start).map_err(era::Error::from).and_then(|signed| {
+            let number = signed.payload().era.number;
+            if number > self.running() { era::check(view, &signed).map(Some) } else { Ok(None) }
+        });
+        let beginning = match checked {
+            Ok(Some(beginning)) => beginning,
+            Ok(None) => return,
+            Err(problem) => return debug!(from, %problem, "a member sent an invalid log reset"),
+        };
+        let accepted = self.0.calls.lock().begins(from, &beginning, witness.checkpoint(), clock::now());
+        if !accepted || *begins.borrow() {
+            return;
+        }
+        match log.plan_era(start).await {
+            Ok(()) => {
+                warn!(
+                    era = beginning.era,
+                    at = first(&beginning).sequence,
+                    "the members are resetting the Raft log"
+                );
+                begins.send_replace(true);
+            }
+            Err(error) => error!(%error, "failed to store the log reset"),
+        }
+    }
+
+    /// Looks whether this node stands still, until it is told to stop.
+    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+        if self.0.options.view.quorum().f() == 0 {
+            // Nobody is expected to lie.
+            return;
+        }
+        let mut looks = Looks::default();
+        loop {
+            let due = ticker::next(EVERY);
+            let look = async {
+                sleep_until(due).await;
+                self.look(&mut looks, due.elapsed() > PROMPT / 2).await
+            };
+            let looked = tokio::select! {
+                () = halted(&mut stop) => return,
+                looked = look => looked,
+            };
+            if let Err(error) = looked {
+                warn!(%error, "failed to check whether the log is stalled");
+            }
+        }
+    }
+
+    async fn look(&self, looks: &mut Looks, was_paused: bool) -> Result<(), Problem> {
+        let Options { view, ledger, log, witness, consensus, waiting, beginning, .. } = &self.0.options;
+        let (now, vouched) = (Instant::now(), witness.checkpoint());
+        let waits = waiting.is_any() || witness.lacks_votes()?;
+        let still = looks.own.look(vouched, waits, now).unwrap_or_default();
+        gauge!("fairpost_standstill_seconds").set(still.as_secs_f64());
+        let (is_called, is_led) = (self.0.calls.lock().is_called(now), consensus.leader().is_some());
+        let called = looks.called.look(vouched, is_called, now).unwrap_or_default();
+        let leaderless = looks.leaderless.look(vouched, !is_led, now).unwrap_or_default();
+
+        // The check writes to the disk, so it is made only when somebody needs it.
+        let is_needed = self.0.was_asked.swap(false, Ordering::Relaxed) || still >= ASKS || is_called;
+        let is_healthy = is_needed && !was_paused && self.is_healthy().await;
+        *self.0.healthy_at.lock() = is_healthy.then(Instant::now);
+        let in_vain = beginning.as_ref().is_some_and(|beginning| vouched <= first(beginning).sequence);
+        let healthy_for = looks.quorum_at.take().filter(|_| is_healthy).map(|at| now - at);
+        let needs_era = looks.stall.needs_era(ClusterObservation {
+            vouched,
+            is_stalled: still >= ASKS,
+            healthy_for: healthy_for.unwrap_or_default().min(HEALTHY),
+            has_sign: witness.has_sign_of_fork()? || self.0.calls.lock().is_any(now),
+            progress_timeout: consensus.progress_timeout(),
+            eras_in_vain: if in_vain { log.unsuccessful_resets()? } else { 0 },
+        });
+        let had_called = self.0.own.lock().is_some();
+        let follows = is_called && called >= FOLLOWS;
+        let calls = is_healthy && ledger.level(view) > Level::FIRST && (needs_era || follows);
+        if calls {
+            self.call(now, still)?;
+        } else {
+            *self.0.own.lock() = None;
+        }
+        if calls || had_called || still.max(leaderless) >= ASKS {
+            let prompt = self.tell(self.news()?).await;
+            looks.quorum_at = (is_healthy && prompt + 1 >= view.quorum().q()).then_some(now);
+            self.start(now).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether nothing on this node keeps a quorum with it from making progress.
+    async fn is_healthy(&self) -> bool {
+        let Options { ledger, witness, consensus, has_room, .. } = &self.0.options;
+        let is_responsive = async { ledger.probe().await.is_ok() && consensus.is_healthy().await };
+        witness.may_sign()
+            && consensus.has_all()
+            && !consensus.is_clock_wrong()
+            && has_room()
+            && timeout(PROMPT, is_responsive).await.unwrap_or(false)
+    }
+
+    /// Calls for the next era.
+    fn call(&self, now: Instant, still: Duration) -> Result<(), Problem> {
+        let Options { view, identity, .. } = &self.0.options;
+        let number = self.0.calls.lock().want(now);
+        let mut own = self.0.own.lock();
+        let is_fresh = |(call, signed): &(Signed<Call>, Instant)| {
+            call.payload().era.number == number && now.duration_since(*signed) < AGAIN
+        };
+        if own.as_ref().is_some_and(is_fresh) {
+            return Ok(());
+        }
+        info!(era = number, ?still, "the log is stalled: voting for a log reset");
+        let call = Call { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };
+        *own = Some((Signed::sign(call, key_id(&identity.verifying_key()), identity), now));
+        Ok(())
+    }
+
+    /// The last entry that is vouched for, and some before it, each further back.
+    fn landmarks(&self) -> Result<Vec<Landmark>, Problem> {
+        let Options { ledger, witness, .. } = &self.0.options;
+        let last = witness.checkpoint().min(ledger.last());
+        let places = std::iter::once(0).chain((0..u64::BITS).map(|power| 1_u64 << power));
+        let places = places.map_while(|back| last.checked_sub(back)).take_while(|sequence| *sequence > 0);
+        let mut landmarks = Vec::new();
+        for sequence in places.take(LANDMARKS) {
+            if let Some(history) = history(ledger, sequence)? {
+                landmarks.push(Landmark { sequence, history });
+            }
+        }
+        Ok(landmarks)
+    }
+
+    /// Begins the era that is called for, if it is this member's turn and enough call.
+    async fn start(&self, now: Instant) -> Result<(), Problem> {
+        let Options { index, identity, ledger, .. } = &self.0.options;
+        let Some((own, _)) = self.0.own.lock().clone() else { return Ok(()) };
+        let has = |landmark: &Landmark| {
+            history(ledger, landmark.sequence).is_ok_and(|history| history == Some(landmark.history))
+        };
+        let Some(start) = self.0.calls.lock().start(&own, has, now) else { return Ok(()) };
+        let start = Signed::sign(start, key_id(&identity.verifying_key()), identity).bytes().to_vec();
+        // Those who don't hear of it now are shown it when they ask.
+        self.tell(LogResetStatus { start: start.clone(), ..self.news()? }).await;
+        self.consider(*index, &start).await;
+        Ok(())
+    }
+
+    /// Tells all others, and hears what they have to tell. Returns how many have answered promptly.
+    async fn tell(&self, news: LogResetStatus) -> usize {
+        let Options { view, index, members, .. } = &self.0.options;
+        let others = (0_u16..).zip(view.members()).map(|(member, _)| member).filter(|member| member != index);
+        let asked = Instant::now();
+        let told = others.map(|member| {
+            let answer = members.heal(member, news.clone());
+            async move { (member, answer.await, asked.elapsed()) }
+        });
+        let mut prompt = 0;
+        for (member, answer, took) in join_all(told).await {
+            match answer {
+                Ok(news) => {
+                    prompt += usize::from(took < PROMPT);
+                    self.hear(member, news).await;
+                }
+                Err(problem) => debug!(member, problem, "failed to ask a member about log resets"),
+            }
+        }
+        prompt
+    }
+}
+
+/// What this node has seen since it started.
+#[derive(Default)]
+struct Looks {
+    own: StallTimer,
+    called: StallTimer,
+    leaderless: StallTimer,
+    stall: StallDetector,
+    /// When the last look began, if a healthy quorum answered in it.
+    quorum_at: Option<Instant>,
+}
+
+pub fn describe() {
+    describe_gauge!("fairpost_era", "Times that the members have reset the Raft log.");
+    gauge!("fairpost_era").set(0.0);
+    describe_gauge!(
+        "fairpost_standstill_seconds",
+        Unit::Seconds,
+        "How long work has been pending on this server without a new checkpoint signed by a quorum."
+    );
+    gauge!("fairpost_standstill_seconds").set(0.0);
+}

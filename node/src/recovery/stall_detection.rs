@@ -1,0 +1,422 @@
+//! Whether this node and others stand still, and what they do about it together: pure.
+//!
+//! # Guarantees
+//!
+//! - `f` members that lie bring about no era (`f_liars_begin_nothing`); and where one whose turn it is does nothing, the next one's comes
+//!   (`a_silent_starter_is_passed_over`).
+//! - From every state in which a liar can leave them, and whatever it does meanwhile, honest members find together within as many eras as there are
+//!   members (`from_every_state_all_find_together`).
+//! - An honest starter leaves out what only a liar may have, as soon as enough others call (`what_nobody_else_has_is_left_out`).
+
+#[cfg(test)]
+mod model;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairpost_proto::cose::Signed;
+use fairpost_proto::era::{self, Beginning, Call, EraId, LAST, Landmark, Start};
+use fairpost_proto::ids::{Digest, Span, Timestamp};
+use fairpost_proto::view::View;
+
+/// How long a stall with a sign of a fork may last before this node calls for another era, if none was begun in vain.
+/// It is longer than going back to an earlier entry and electing a leader takes.
+const PATIENCE: Duration = Duration::from_secs(8);
+/// The same without any sign. It covers forks that leave none, and is longer than elections with backoff take.
+const WITHOUT_SIGN: Duration = Duration::from_secs(120);
+/// How long a call counts. Its author repeats it every few seconds.
+const REPEATED: Duration = Duration::from_secs(10);
+/// How often that doubles.
+const DOUBLINGS: u64 = 6;
+/// For how long nothing may have waited for it to count as the same standstill: a client that gave up asks again.
+const GAP: Duration = Duration::from_secs(5);
+/// How old a call, or its clock, may be.
+const FRESH: Span = Span::from_seconds(60);
+/// How long a starter waits for the calls of those that are not needed.
+const MORE: Duration = Duration::from_secs(1);
+/// How long after enough have called the starter may take before the next one's turn comes.
+const TURN: Duration = Duration::from_secs(4);
+
+/// Since when something waits while no quorum signs a longer log.
+#[derive(Debug, Default)]
+pub(super) struct StallTimer {
+    vouched: u64,
+    since: Option<Instant>,
+    waited: Option<Instant>,
+}
+
+impl StallTimer {
+    /// For how long it has been so by now, if the log is vouched for up to this entry and something waits, or nothing does.
+    pub(super) fn look(&mut self, vouched: u64, waits: bool, now: Instant) -> Option<Duration> {
+        if self.vouched != vouched {
+            (self.vouched, self.since) = (vouched, None);
+        }
+        if waits {
+            self.waited = Some(now);
+            self.since.get_or_insert(now);
+        } else if self.waited.is_none_or(|last| now.duration_since(last) > GAP) {
+            self.since = None;
+        }
+        self.since.map(|since| now.duration_since(since))
+    }
+}
+
+/// What one look at the cluster has found.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClusterObservation {
+    /// The last checkpoint.
+    pub(super) vouched: u64,
+    /// Whether something has waited for a while, and no quorum has signed a longer log.
+    pub(super) is_stalled: bool,
+    /// How much of the time since the look before this node was healthy, and a quorum of healthy members answered.
+    pub(super) healthy_for: Duration,
+    /// Whether this node has seen what only a Byzantine leader causes, or another member calls for an era.
+    pub(super) has_sign: bool,
+    /// The progress timeout. Until it is over, the stall may only be a leader that is not replaced yet.
+    pub(super) progress_timeout: Duration,
+    /// How many eras in a row brought no checkpoint.
+    pub(super) eras_in_vain: u64,
+}
+
+/// Tells a stall that needs another era from overload, pauses and outages.
+#[derive(Debug, Default)]
+pub(super) struct StallDetector {
+    vouched: u64,
+    /// For how long a healthy quorum has made no progress.
+    counted: Duration,
+}
+
+impl StallDetector {
+    /// Whether this node is to call for another era.
+    pub(super) fn needs_era(&mut self, look: ClusterObservation) -> bool {
+        if std::mem::replace(&mut self.vouched, look.vouched) != look.vouched || !look.is_stalled {
+            self.counted = Duration::ZERO;
+            return false;
+        }
+        self.counted += look.healthy_for;
+        let with_sign = PATIENCE * (1 << look.eras_in_vain.min(DOUBLINGS));
+        let without = with_sign.max(WITHOUT_SIGN).max(look.progress_timeout * 3);
+        self.counted >= if look.has_sign { with_sign } else { without }
+    }
+}
+
+struct Heard {
+    call: Signed<Call>,
+    at: Instant,
+}
+
+/// What the other members call for.
+pub(super) struct ResetVotes {
+    view: Arc<View>,
+    own: u16,
+    /// The era that runs.
+    running: u32,
+    heard: BTreeMap<u16, Heard>,
+    /// For which era this member calls, and since when a quorum does.
+    wanted: (u32, Option<Instant>),
+    /// Which eras others have begun.
+    begun: BTreeMap<u16, u32>,
+}
+
+impl ResetVotes {
+    pub(super) fn new(view: Arc<View>, own: u16, running: u32) -> Self {
+        let (heard, begun) = (BTreeMap::new(), BTreeMap::new());
+        Self { view, own, running, heard, wanted: (running.saturating_add(1), None), begun }
+    }
+
+    pub(super) const fn running(&self) -> u32 {
+        self.running
+    }
+
+    /// Takes a member's call, if it is one, and fresh by this clock.
+    pub(super) fn hear(&mut self, from: u16, call: Signed<Call>, clock: Timestamp, now: Instant) {
+        let Call { era: EraId { number, .. }, clock: theirs, .. } = call.payload();
+        let counts = *number > self.running
+            && theirs.distance(clock) <= FRESH
+            && era::check_call(&self.view, *number, &call)
+                .is_ok_and(|signer| signer == from && from != self.own);
+        if counts {
+            self.heard.insert(from, Heard { call, at: now });
+        }
+    }
+
+    /// This member calls no more.
+    pub(super) fn withdraw(&mut self, from: u16) {
+        self.heard.remove(&from);
+    }
+
+    /// Whether another member calls.
+    pub(super) fn is_any(&self, now: Instant) -> bool {
+        self.fresh(now).next().is_some()
+    }
+
+    fn fresh(&self, now: Instant) -> impl Iterator<Item = (u16, &Signed<Call>)> {
+        let is_fresh = move |heard: &Heard| now.duration_since(heard.at) <= REPEATED;
+        self.heard.iter().filter(move |(_, heard)| is_fresh(heard)).map(|(from, heard)| (*from, &heard.call))
+    }
+
+    /// Whether so many others call that one of them is honest.
+    pub(super) fn is_called(&self, now: Instant) -> bool {
+        self.fresh(now).count() > self.view.quorum().f()
+    }
+
+    /// For which era this member calls now, if it does.
+    pub(super) fn want(&mut self, now: Instant) -> u32 {
+        // Of the highest that are called for one may be a liar's, and no more than `f`.
+        let mut others: Vec<u32> = self.fresh(now).map(|(_, call)| call.payload().era.number).collect();
+        others.sort_unstable_by(|a, b| b.cmp(a));
+        let vouched = others.get(self.view.quorum().f()).copied().unwrap_or_default();
+        if vouched > self.wanted.0 {
+            self.wanted = (vouched, None);
+        }
+        let (era, since) = self.wanted;
+        // Who calls for a later one has waited for this one in vain.
+        let callers = 1 + self.fresh(now).filter(|(_, call)| call.payload().era.number >= era).count();
+        if callers < self.view.quorum().q() {
+            self.wanted.1 = None;
+        } else if now.duration_since(since.unwrap_or(now)) > TURN {
+            self.wanted = (era.saturating_add(1).min(LAST), None);
+        } else {
+            self.wanted.1 = since.or(Some(now));
+        }
+        self.wanted.0
+    }
+
+    /// The start of the era that this member calls for, if it is its turn and enough call; `has` tells whether its ledger has a landmark.
+    pub(super) fn start(
+        &self,
+        own: &Signed<Call>,
+        has: impl Fn(&Landmark) -> bool,
+        now: Instant,
+    ) -> Option<Start> {
+        let (number, since) = self.wanted;
+        let (quorum, id) = (self.view.quorum(), own.payload().era);
+        if id.number != number || era::starter(&self.view, number) != self.own {
+            return None;
+        }
+        let others = self.fresh(now).filter(|(_, call)| call.payload().era == id);
+        let mut calls: BTreeMap<u16, &Signed<Call>> = others.collect();
+        calls.insert(self.own, own);
+        let all = calls.len() == quorum.n();
+        if calls.len() < quorum.q() || !all && now.duration_since(since?) < MORE {
+            return None;
+        }
+        let first = |call: &Signed<Call>| call.payload().landmarks.first().copied();
+        let furthest = |call: &Signed<Call>| first(call).map_or(0, |landmark| landmark.sequence);
+        let is_here = |call: &Signed<Call>| first(call).is_none_or(|landmark| has(&landmark));
+        while calls.len() > quorum.q() {
+            // What is not here may be a liar's invention, of which nobody could send the rest.
+            let strange =
+                calls.iter().filter(|(_, call)| !is_here(call)).max_by_key(|(_, call)| furthest(call));
+            let Some(strange) = strange.map(|(member, _)| *member) else { break };
+            calls.remove(&strange);
+        }
+        let most = calls.values().map(|call| furthest(call)).max()?;
+        let alike = |history: Option<Digest>| {
+            calls.values().filter(|call| first(call).map(|landmark| landmark.history) == history).count()
+        };
+        let (chosen, _) =
+            calls.values().enumerate().filter(|(_, call)| furthest(call) == most).max_by_key(
+                |(_, call)| (is_here(call), alike(first(call).map(|landmark| landmark.history))),
+            )?;
+        let calls = calls.values().map(|call| call.bytes().to_vec()).collect();
+        Some(Start { era: id, chosen: chosen as u64, calls })
+    }
+
+    /// Whether this node is to begin an era that a member shows, where its own log is vouched for up to an entry: it has just been called for, and
+    /// this node is not further; or so many have begun it that one of them is honest.
+    pub(super) fn begins(
+        &mut self,
+        from: u16,
+        beginning: &Beginning,
+        vouched: u64,
+        clock: Timestamp,
+    ) -> bool {
+        if beginning.era <= self.running {
+            return false;
+        }
+        if from != self.own {
+            self.begun.insert(from, beginning.era);
+        }
+        let begun = self.begun.values().filter(|era| **era >= beginning.era).count();
+        let first = beginning.landmarks.first().map_or(0, |landmark| landmark.sequence);
+        begun > self.view.quorum().f() || beginning.called.distance(clock) <= FRESH && first >= vouched
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{World, after};
+
+    fn landmark(sequence: u64, kind: u8) -> Landmark {
+        Landmark { sequence, history: Digest::new([kind; 32]) }
+    }
+
+    struct Members {
+        world: World,
+        now: Instant,
+    }
+
+    impl Members {
+        fn new() -> Self {
+            Self { world: World::new(), now: Instant::now() }
+        }
+
+        fn calls(&self, own: u16) -> ResetVotes {
+            ResetVotes::new(Arc::new(self.world.view.clone()), own, 0)
+        }
+
+        fn call(&self, member: u16, number: u32, last: Landmark) -> Signed<Call> {
+            let era = EraId::new(&self.world.view, number);
+            let call = Call { era, clock: after(0), landmarks: vec![last] };
+            let member = usize::from(member);
+            Signed::sign(call, self.world.key(member), &self.world.identities[member])
+        }
+
+        fn says(&self, calls: &mut ResetVotes, member: u16, number: u32, last: Landmark) {
+            calls.hear(member, self.call(member, number, last), after(1), self.now);
+        }
+
+        /// The start that this member makes, as the others read it.
+        fn start(&self, calls: &ResetVotes, own: &Signed<Call>, later: Duration) -> Option<Beginning> {
+            let here = own.payload().landmarks[0];
+            let start = calls.start(own, |landmark| landmark.sequence <= here.sequence, self.now + later)?;
+            let member = usize::from(calls.own);
+            let signed = Signed::sign(start, self.world.key(member), &self.world.identities[member]);
+            Some(era::check(&self.world.view, &signed).unwrap())
+        }
+    }
+
+    #[test]
+    fn only_what_waits_all_the_time_stands_still() {
+        let (mut still, start) = (StallTimer::default(), Instant::now());
+        let mut look = |vouched, waits, seconds| {
+            still.look(vouched, waits, start + Duration::from_secs(seconds)).map(|time| time.as_secs())
+        };
+        assert_eq!(look(7, false, 0), None);
+        assert_eq!(look(7, true, 10), Some(0));
+        assert_eq!(look(7, true, 19), Some(9));
+        assert_eq!(look(7, false, 22), Some(12), "its client may ask again");
+        assert_eq!(look(8, true, 23), Some(0), "something came about");
+        assert_eq!(look(8, false, 29), None, "nothing waits");
+    }
+
+    const STALLED: ClusterObservation = ClusterObservation {
+        vouched: 0,
+        is_stalled: true,
+        healthy_for: Duration::from_secs(1),
+        has_sign: false,
+        progress_timeout: Duration::from_secs(3),
+        eras_in_vain: 0,
+    };
+
+    /// After how many seconds of a day an era is called for, where each second looks like this.
+    fn era_after(look: impl Fn(u64) -> ClusterObservation) -> Option<u64> {
+        let mut stall = StallDetector::default();
+        (1..=86_400).find(|second| stall.needs_era(look(*second)))
+    }
+
+    #[test]
+    fn slowness_and_outages_begin_no_era() {
+        assert_eq!(era_after(|second| ClusterObservation { vouched: second / 100, ..STALLED }), None, "slow");
+        assert_eq!(
+            era_after(|_| ClusterObservation { healthy_for: Duration::ZERO, has_sign: true, ..STALLED }),
+            None,
+            "outage"
+        );
+        let recovering = |second| ClusterObservation {
+            vouched: second / 3600,
+            healthy_for: STALLED.healthy_for * u32::from(second % 3600 > 3500),
+            ..STALLED
+        };
+        assert_eq!(era_after(recovering), None, "hours of outage count for nothing afterwards");
+    }
+
+    #[test]
+    fn a_stalled_healthy_quorum_begins_an_era() {
+        assert_eq!(era_after(|_| STALLED), Some(120));
+        assert_eq!(era_after(|_| ClusterObservation { progress_timeout: Duration::from_secs(96), ..STALLED }), Some(288));
+        let forked = |eras_in_vain| era_after(|_| ClusterObservation { has_sign: true, eras_in_vain, ..STALLED });
+        assert_eq!([0, 1, 6, 7].map(forked), [8, 16, 512, 512].map(Some));
+    }
+
+    #[test]
+    fn a_call_can_be_withdrawn() {
+        let (members, mut calls) = (Members::new(), Members::new().calls(0));
+        (1..=2).for_each(|member| members.says(&mut calls, member, 1, landmark(8, 1)));
+        assert!(calls.is_called(members.now));
+        calls.withdraw(1);
+        assert!(!calls.is_called(members.now) && calls.is_any(members.now));
+        assert!(!calls.is_any(members.now + REPEATED * 2), "nor does one count that is not repeated");
+    }
+
+    #[test]
+    fn a_quorum_begins_at_the_furthest_entry() {
+        let (members, mut calls) = (Members::new(), Members::new().calls(1));
+        let own = members.call(1, 1, landmark(8, 1));
+        assert_eq!(calls.want(members.now), 1);
+        members.says(&mut calls, 0, 1, landmark(9, 1));
+        assert_eq!(calls.want(members.now), 1);
+        assert_eq!(members.start(&calls, &own, MORE), None, "two are too few");
+        members.says(&mut calls, 2, 1, landmark(7, 1));
+        assert_eq!(calls.want(members.now), 1);
+        assert_eq!(members.start(&calls, &own, Duration::ZERO), None, "a fourth may call");
+        let beginning = members.start(&calls, &own, MORE).unwrap();
+        assert_eq!((beginning.era, beginning.landmarks), (1, vec![landmark(9, 1)]));
+    }
+
+    #[test]
+    fn what_nobody_else_has_is_left_out() {
+        let (members, mut calls) = (Members::new(), Members::new().calls(1));
+        let own = members.call(1, 1, landmark(8, 1));
+        for (member, last) in [(0, 8), (2, 7), (3, 1_000_000)] {
+            members.says(&mut calls, member, 1, landmark(last, 1));
+        }
+        calls.want(members.now);
+        let beginning = members.start(&calls, &own, Duration::ZERO).unwrap();
+        assert_eq!(beginning.landmarks, [landmark(8, 1)]);
+    }
+
+    #[test]
+    fn a_silent_starter_is_passed_over() {
+        let (members, mut calls) = (Members::new(), Members::new().calls(2));
+        members.says(&mut calls, 0, 1, landmark(8, 1));
+        assert_eq!(calls.want(members.now + TURN * 2), 1, "too few call");
+        members.says(&mut calls, 3, 1, landmark(8, 1));
+        assert_eq!(calls.want(members.now), 1);
+        assert_eq!(calls.want(members.now + TURN), 1);
+        members.says(&mut calls, 3, 2, landmark(8, 1));
+        assert_eq!(calls.want(members.now + TURN), 1, "another was faster");
+        assert_eq!(calls.want(members.now + TURN * 2), 2);
+        // Who is behind follows.
+        let mut behind = members.calls(0);
+        members.says(&mut behind, 1, 9, landmark(8, 1));
+        assert_eq!(behind.want(members.now), 1, "one may lie");
+        members.says(&mut behind, 2, 2, landmark(8, 1));
+        assert_eq!(behind.want(members.now), 2);
+    }
+
+    #[test]
+    fn f_liars_begin_nothing() {
+        let (members, mut calls) = (Members::new(), Members::new().calls(0));
+        members.says(&mut calls, 3, 1, landmark(8, 1));
+        assert!(!calls.is_called(members.now));
+        let forged = members.call(2, 1, landmark(8, 1));
+        calls.hear(1, forged.clone(), after(1), members.now);
+        assert!(!calls.is_called(members.now), "another's call");
+        calls.hear(2, forged.clone(), after(3600), members.now);
+        assert!(!calls.is_called(members.now), "an old one");
+        calls.hear(2, forged, after(1), members.now);
+        assert!(calls.is_called(members.now));
+        assert!(!calls.is_called(members.now + Duration::from_secs(61)));
+
+        let beginning = |era| Beginning { era, landmarks: vec![landmark(8, 1)], called: after(0) };
+        assert!(calls.begins(1, &beginning(1), 8, after(1)));
+        assert!(!calls.begins(1, &beginning(1), 9, after(1)), "this node is further");
+        assert!(!calls.begins(1, &beginning(1), 8, after(3600)), "called for long ago");
+        assert!(calls.begins(2, &beginning(1), 9, after(3600)), "two have begun it");
+        assert!(!calls.begins(3, &beginning(0), 0, after(1)), "it runs");
+    }
+}

@@ -1,0 +1,84 @@
+//! The three databases and their writers, opened and closed together.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use fairpost_proto::level::Level;
+use fairpost_proto::view::View;
+use tokio::sync::watch;
+
+use super::Error;
+use crate::config::Config;
+use crate::store::{self, DataDir, LedgerLocation, Ledger, MemoryBudget, DiskReserve, Store, Writer};
+use crate::{consensus, space, witness};
+
+pub(super) struct Databases {
+    pub(super) log: store::Database,
+    pub(super) log_writer: store::Handle,
+    pub(super) ledger: Ledger,
+    pub(super) witness: store::Database,
+    pub(super) witness_writer: store::Handle,
+    pub(super) folder: Arc<DataDir>,
+    /// What the node takes in, by how much room there is.
+    pub(super) space: space::Handle,
+    /// Whether a write has failed because there was none.
+    pub(super) full: Arc<AtomicBool>,
+    threads: Vec<std::thread::JoinHandle<Result<(), store::Error>>>,
+}
+
+impl Databases {
+    pub(super) fn open(
+        config: &Config,
+        view: &View,
+        memory: &MemoryBudget,
+        fatal: &watch::Sender<Option<String>>,
+    ) -> Result<Self, Error> {
+        let owner = store::DataDirOwner { node: config.name.clone(), cluster: view.cluster() };
+        let folder = Arc::new(DataDir::open(&config.data, &owner)?);
+        if view.level() > Level::FIRST {
+            folder.raise()?;
+        }
+        let full = Arc::<AtomicBool>::default();
+        let (stop, is_full) = (fatal.clone(), Arc::clone(&full));
+        let on_fatal = move |error: &store::Error| {
+            if matches!(error, store::Error::DiskFull { .. }) {
+                is_full.store(true, Ordering::SeqCst);
+            }
+            stop.send_replace(Some(error.to_string()));
+        };
+        let space = space::Handle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
+        // First: what is left of a snapshot is removed with it, and may be what fills the disk.
+        let home = LedgerLocation::new(Arc::clone(&folder), memory.clone(), on_fatal.clone());
+        let ledger = Ledger::open(home)?;
+        let mut threads = Vec::new();
+        let mut open = |store, columns| -> Result<_, Error> {
+            let database = folder.database(store, columns, memory)?;
+            let (writer, thread) = Writer::start(database.clone(), store, on_fatal.clone())?;
+            threads.push(thread);
+            Ok((database, writer))
+        };
+        let (log, log_writer) = open(Store::Log, consensus::LogStore::COLUMNS)?;
+        let (witness, witness_writer) = open(Store::Witness, witness::store::Store::COLUMNS)?;
+        space.opened()?;
+        Ok(Self { log, log_writer, ledger, witness, witness_writer, folder, space, full, threads })
+    }
+
+    /// Writes and syncs what is queued, and ends the writers.
+    pub(super) async fn close(self) -> Result<(), Error> {
+        for writer in [&self.log_writer, &self.witness_writer] {
+            writer.close().await;
+        }
+        self.ledger.close().await?;
+        let threads = self.threads;
+        let joined = tokio::task::spawn_blocking(move || {
+            threads.into_iter().map(std::thread::JoinHandle::join).collect::<Vec<_>>()
+        });
+        for ended in joined.await.map_err(|error| Error::Fatal(error.to_string()))? {
+            match ended {
+                Ok(ended) => ended?,
+                Err(_) => return Err(Error::Fatal("a database writer thread panicked".into())),
+            }
+        }
+        Ok(())
+    }
+}

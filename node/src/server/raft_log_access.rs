@@ -1,0 +1,50 @@
+//! What the witness has of the log: when each entry was first seen, and what it says, for as long as it has not voted on it, and what it takes to go
+//! back to the last entry that a quorum has vouched for.
+
+use bytes::Bytes;
+use fairpost_proto::ids::Timestamp;
+
+use crate::consensus::{self, purge};
+use crate::store::Ledger;
+use crate::witness;
+
+/// The witness needs of the log what it has not voted on, and what no quorum has vouched for.
+pub(super) struct WitnessLogReader {
+    pub(super) witness: witness::Handle,
+    pub(super) ledger: Ledger,
+}
+
+impl purge::LogReaders for WitnessLogReader {
+    fn needed(&self) -> Result<u64, String> {
+        let last = self.witness.done_with().map_err(|error| error.to_string())?;
+        // What is done with goes as far as the block's own entry.
+        let block = self.ledger.block(last).map_err(|error| error.to_string())?;
+        Ok(block.map_or(0, |block| block.index.saturating_add(1)))
+    }
+}
+
+impl witness::RaftLogAccess for consensus::LogStore {
+    fn first_seen(&self, index: u64) -> Option<Timestamp> {
+        match Self::first_seen(self, index) {
+            Ok(seen) => seen,
+            Err(error) => {
+                tracing::error!(index, %error, "failed to read an entry's arrival time from the Raft log");
+                None
+            }
+        }
+    }
+
+    fn proposal(&self, index: u64) -> Option<Bytes> {
+        match Self::proposal(self, index) {
+            Ok(proposal) => proposal,
+            Err(error) => {
+                tracing::error!(index, %error, "failed to read an entry from the Raft log");
+                None
+            }
+        }
+    }
+
+    fn mark_rolled_back(&self) {
+        Self::mark_rolled_back(self);
+    }
+}

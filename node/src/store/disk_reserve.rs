@@ -1,0 +1,147 @@
+//! Room that a node keeps for itself on its disk: a file, given back while its databases are opened, where there is no other room.
+//!
+//! Whatever fills the disk, a log of another program for instance, can't take that. Once the databases are open, the node takes it again at once. So
+//! what was stored can be read on a disk that is full, however often the node is started.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
+
+use super::Error;
+
+const MIB: u64 = 1 << 20;
+/// The least that is enough for the databases, and the most that makes sense.
+const DEFAULT: (u64, u64) = (48 * MIB, 256 * MIB);
+
+/// It grows by so much at least, but for the last time.
+const STEP: u64 = 4 * MIB;
+
+/// The file's name in the data folder.
+const NAME: &str = "reserve";
+
+/// What a node takes in, as there is room for it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WriteMode {
+    #[default]
+    All,
+    /// No exchange that is not decided.
+    NothingNew,
+    /// Nothing, not even what others have decided.
+    Nothing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Bytes that an unprivileged process may still write.
+    pub free: u64,
+    pub all: u64,
+}
+
+impl DiskSpace {
+    /// Of the disk with this folder. It waits for the disk, if that hangs.
+    pub fn of(folder: &Path) -> Result<Self, Error> {
+        let found = statvfs(folder).map_err(|error| Error::io(folder, &error.into()))?;
+        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+        Ok(Self { free: bytes(found.f_bavail), all: bytes(found.f_blocks) })
+    }
+}
+
+/// The reserve of one data folder.
+#[derive(Clone, Debug)]
+pub struct DiskReserve {
+    folder: PathBuf,
+    bytes: u64,
+}
+
+impl DiskReserve {
+    /// Of so many bytes; none: a sixteenth of the disk, within what makes sense, and a quarter of a small one.
+    pub fn new(folder: &Path, bytes: Option<u64>) -> Result<Self, Error> {
+        let bytes = match bytes {
+            Some(bytes) => bytes,
+            None => usual(DiskSpace::of(folder)?.all),
+        };
+        Ok(Self { folder: folder.to_owned(), bytes })
+    }
+
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// How much room the disk has, this reserve not counted.
+    pub fn space(&self) -> Result<DiskSpace, Error> {
+        DiskSpace::of(&self.folder)
+    }
+
+    /// How much of it is there.
+    pub fn kept(&self) -> u64 {
+        // What a file does not have does not count, whatever its length.
+        let kept = |file: fs::Metadata| file.blocks().saturating_mul(512).min(file.len());
+        fs::metadata(self.path()).map_or(0, kept).min(self.bytes)
+    }
+
+    /// Takes as much of it as there is room for, but for some that is left to what is under way.
+    pub fn keep(&self) -> Result<(), Error> {
+        let (kept, free) = (self.kept(), self.space()?.free);
+        let most = kept.saturating_add(free.saturating_sub(self.bytes / 8)).min(self.bytes);
+        let is_worth_it = most == self.bytes || most >= kept.saturating_add(STEP);
+        if kept == self.bytes || !is_worth_it {
+            return Ok(());
+        }
+        self.change(|file| Ok(fallocate(file, FallocateFlags::empty(), 0, most)?))
+    }
+
+    /// Gives most of it back, so that the databases have room to open. The rest is for another try.
+    pub fn release_most(&self) -> Result<(), Error> {
+        let left = self.kept() / 4;
+        self.change(|file| file.set_len(left))
+    }
+
+    fn change(&self, change: impl FnOnce(&File) -> io::Result<()>) -> Result<(), Error> {
+        let path = self.path();
+        let changed = || -> io::Result<()> {
+            let file = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(&path)?;
+            change(&file)?;
+            file.sync_all()
+        };
+        changed().map_err(|error| Error::io(&path, &error))
+    }
+
+    fn path(&self) -> PathBuf {
+        self.folder.join(NAME)
+    }
+}
+
+fn usual(disk: u64) -> u64 {
+    let (least, most) = DEFAULT;
+    (disk / 16).clamp(least, most).min(disk / 4)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_disks_keep_more_of_themselves() {
+        let usual = [100, 192, 1000, 2000, 1 << 20].map(|mebibytes| usual(mebibytes * MIB) / MIB);
+        assert_eq!(usual, [25, 48, 62, 125, 256]);
+    }
+
+    #[test]
+    fn it_is_taken_lent_and_taken_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let reserve = DiskReserve::new(folder.path(), Some(16 * MIB)).unwrap();
+        assert_eq!(reserve.kept(), 0);
+        for _ in 0..2 {
+            reserve.keep().unwrap();
+            assert_eq!(reserve.kept(), 16 * MIB);
+            reserve.release_most().unwrap();
+            assert_eq!(reserve.kept(), 4 * MIB);
+        }
+        let none = DiskReserve::new(folder.path(), Some(0)).unwrap();
+        none.keep().unwrap();
+        assert_eq!((none.kept(), reserve.kept()), (0, 4 * MIB));
+    }
+}

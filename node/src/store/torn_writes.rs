@@ -1,0 +1,211 @@
+//! Logs that RocksDB writes ahead of its tables, as a power cut or a bad disk leaves them.
+//!
+//! # Specification
+//!
+//! After a power cut a file can have its full length, and zeros where pages of its last record were never written. To RocksDB that is
+//! damage like any other. Nobody was told that this record was saved, so it is cut off ([`cut`]), if
+//!
+//! - a whole sector of it is zeros, or what it has of its first or last one, which must be long enough that no checksum is it by chance, and
+//! - no other record begins behind it: that one may have been synced, and this one with it.
+//!
+//! Where a record should begin and there are zeros, RocksDB passes over the rest of the block without a word. If the next block begins with
+//! a record, it goes on from there, and those in between are missing. The same goes for a record that says to go beyond the end of the file.
+//! So this is looked for before a database is opened: [`hole`] finds it, and [`mark`] has RocksDB see damage where there are zeros.
+//! An older log that has only lost its end is not looked for: RocksDB knows how long those are that it has synced.
+//!
+//! What is stored came from others, who may have put what looks like a record into it. So each record begins with the **stamp** of its database:
+//! random bytes, which lie in a file beside the logs and are never sent. Wherever they stand, a record has begun. A database that has no such file,
+//! since it was made before there were any, gets one as soon as it is open: by then none of its logs is needed any more. Until then whatever looks
+//! like a record counts as one, for it is worse to drop what was acknowledged than not to start.
+//!
+//! The log is made of blocks of 32 KiB. A record is one fragment, or several, of which none goes beyond the end of its block. A fragment is
+//! a checksum of what follows the length (CRC-32C, masked; 4 bytes), the length of its content (2 bytes), its type (1 byte) and its content;
+//! numbers are little-endian. Where a block has no room for these 7 bytes, its rest is left empty. What a record holds is a batch of changes: the
+//! number of the first one (8 bytes), how many there are (4 bytes), and then, with a type and a length (2 bytes), the stamp.
+//!
+//! # Relies on
+//!
+//! - In the databases whose records are cut off each write is synced before the next one: only the last record can be torn.
+//! - All that is written begins with the stamp. RocksDB itself writes at most one record into a log, without any change, as its first.
+//! - Nobody else has the database open, which the lock of its folder sees to.
+
+use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::iter;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use tracing::warn;
+
+use super::Error;
+use super::data_dir::{read_file, write_file};
+
+const BLOCK: usize = 32 << 10;
+const HEADER: usize = 7;
+const CHECKSUM: usize = 4;
+/// No disk writes less at a time.
+const SECTOR: usize = 512;
+
+/// The types of fragments: a whole record, and the first and the last part of one. Parts in between have the type 3.
+const WHOLE: u8 = 1;
+const FIRST: u8 = 2;
+const LAST: u8 = 4;
+
+/// What each record of a database begins with.
+pub(super) type RecordMarker = [u8; 16];
+
+/// The file in a database's folder that has its stamp.
+pub(super) const STAMP: &str = "stamp.json";
+/// How far behind its beginning a record has its stamp, at most.
+const STAMP_AT: usize = HEADER + 8 + 4 + 2;
+
+/// The stamp of the database at `path`, if it has one that can be read.
+pub(super) fn stamp(path: &Path) -> Result<Option<RecordMarker>, Error> {
+    Ok(read_file(&path.join(STAMP))?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+/// Gives the database at `path` a stamp: when it is open, and before anything is written.
+pub(super) fn make_stamp(path: &Path) -> Result<RecordMarker, Error> {
+    let stamp: RecordMarker = rand::random();
+    write_file(path, STAMP, &stamp)?;
+    Ok(stamp)
+}
+
+/// The logs of the database at `path`, the oldest first; none if there is no database yet.
+fn logs(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut logs = BTreeMap::new();
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let name = entry.file_name();
+        let number = name.to_str().and_then(|name| name.strip_suffix(".log")?.parse::<u64>().ok());
+        logs.extend(number.map(|number| (number, entry.path())));
+    }
+    Ok(logs.into_values().collect())
+}
+
+/// What a log holds; nothing if it is gone, because the database is open elsewhere, which RocksDB will tell.
+fn read(log: &Path) -> io::Result<Vec<u8>> {
+    match fs::read(log) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        read => read,
+    }
+}
+
+/// Where records are missing in the logs of the database at `path`, and others begin behind them; none if there is no such place.
+pub(super) fn hole(path: &Path, stamp: Option<RecordMarker>) -> io::Result<Option<String>> {
+    for path in logs(path)? {
+        let log = read(&path)?;
+        let (end, _) = ends(&log);
+        if is_followed(&log, end, stamp) {
+            let reason =
+                format!("{} has an incomplete record at byte {end}, followed by other records", path.display());
+            return Ok(Some(reason));
+        }
+    }
+    Ok(None)
+}
+
+/// Has RocksDB see damage wherever a record should begin in a log of the database at `path` and there are zeros.
+pub(super) fn mark(path: &Path) -> io::Result<()> {
+    for path in logs(path)? {
+        let log = read(&path)?;
+        let (_, end) = ends(&log);
+        // Neither a length nor a type.
+        if let Some([0, 0, 0]) = log.get(end.saturating_add(CHECKSUM)..end.saturating_add(HEADER)) {
+            warn!(file = %path.display(), byte = end, "there are zeros where a record should begin");
+            let file = OpenOptions::new().write(true).open(&path)?;
+            // A record without content, whose checksum does not hold.
+            file.write_all_at(&[WHOLE], (end + HEADER - 1) as u64)?;
+            file.sync_all()?;
+        }
+    }
+    Ok(())
+}
+
+/// Cuts a torn record off the newest log of the database at `path`; whether there was one.
+pub(super) fn cut(path: &Path, stamp: Option<RecordMarker>) -> io::Result<bool> {
+    let Some(newest) = logs(path)?.pop() else { return Ok(false) };
+    let log = fs::read(&newest)?;
+    let Some(begin) = torn(&log, stamp) else { return Ok(false) };
+    let file = OpenOptions::new().write(true).open(&newest)?;
+    file.set_len(begin as u64)?;
+    file.sync_all()?;
+    warn!(
+        file = %newest.display(),
+        bytes = log.len() - begin,
+        "dropped a torn last record from the write-ahead log; it was never acknowledged"
+    );
+    Ok(true)
+}
+
+/// Where the last record begins, if it is torn.
+fn torn(log: &[u8], stamp: Option<RecordMarker>) -> Option<usize> {
+    let (mut begin, mut next) = (0, 0);
+    while let Some((kind, end)) = fragment(log, next) {
+        next = end;
+        if matches!(kind, WHOLE | LAST) {
+            begin = end;
+        }
+    }
+    let record = log.get(begin..)?;
+    let first = begin.next_multiple_of(SECTOR) - begin;
+    let (first, others) = record.split_at(first.min(record.len()));
+    let mut sectors = iter::once(first).chain(others.chunks(SECTOR));
+    let is_torn = sectors.any(|part| part.len() >= CHECKSUM && part.iter().all(|byte| *byte == 0));
+    (is_torn && !is_followed(log, begin, stamp)).then_some(begin)
+}
+
+/// Whether another record begins behind the one at this place: anywhere, since the length that leads to the next one may be what is damaged.
+fn is_followed(log: &[u8], record: usize, stamp: Option<RecordMarker>) -> bool {
+    let Some(stamp) = stamp else {
+        return (record + 1..log.len()).any(|place| matches!(fragment(log, place), Some((WHOLE | FIRST, _))));
+    };
+    // A block begins with the head of a fragment, which may stand in the middle of a stamp.
+    let behind = log.iter().enumerate().skip(record).filter(|(place, _)| place % BLOCK >= HEADER);
+    let content: Vec<u8> = behind.map(|(_, byte)| *byte).collect();
+    // The first ones are its own.
+    content.windows(stamp.len()).skip(STAMP_AT + 1).any(|part| part == stamp)
+}
+
+/// Where the whole records end, and where the fragments do. What they hold is not checked, so that it takes no time: RocksDB does that.
+fn ends(log: &[u8]) -> (usize, usize) {
+    let (mut records, mut fragments) = (0, 0);
+    while let Some((kind, .., next)) = unchecked(log, fragments) {
+        fragments = next;
+        if matches!(kind, WHOLE | LAST) {
+            records = next;
+        }
+    }
+    (records, fragments)
+}
+
+/// The type of the fragment at this place, and where the next one is; none if there is no whole one.
+fn fragment(log: &[u8], at: usize) -> Option<(u8, usize)> {
+    let (kind, sum, checked, next) = unchecked(log, at)?;
+    (checksum(checked) == sum).then_some((kind, next))
+}
+
+/// The type of the fragment at this place, its checksum, what that is of, and where the next fragment is; none if it has no type, or no room.
+fn unchecked(log: &[u8], at: usize) -> Option<(u8, u32, &[u8], usize)> {
+    let block = log.get(at..log.len().min((at + 1).next_multiple_of(BLOCK)))?;
+    let [a, b, c, d, low, high, kind] = *block.first_chunk::<HEADER>()?;
+    let end = HEADER + usize::from(u16::from_le_bytes([low, high]));
+    let checked = block.get(HEADER - 1..end)?;
+    if !(WHOLE..=LAST).contains(&kind) {
+        return None;
+    }
+    let room = BLOCK - (at + end) % BLOCK;
+    let next = at + end + if room < HEADER { room } else { 0 };
+    Some((kind, u32::from_le_bytes([a, b, c, d]), checked, next))
+}
+
+pub(super) fn checksum(bytes: &[u8]) -> u32 {
+    let shift = |crc: u32, _| (crc >> 1) ^ if crc & 1 == 1 { 0x82f6_3b78 } else { 0 };
+    let crc = !bytes.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));
+    crc.rotate_right(15).wrapping_add(0xa282_ead8)
+}

@@ -1,0 +1,88 @@
+use bytes::Bytes;
+
+use super::Column;
+
+/// Changes to one database that are made together or not at all, in the order in which they were added.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteOps {
+    list: Vec<WriteOp>,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum WriteOp {
+    Put {
+        column: Column,
+        key: Vec<u8>,
+        value: Bytes,
+    },
+    Delete {
+        column: Column,
+        key: Vec<u8>,
+    },
+    /// Removes all keys from the first, inclusive, to the last, exclusive.
+    DeleteRange {
+        column: Column,
+        from: Vec<u8>,
+        to: Vec<u8>,
+    },
+}
+
+/// What one operation costs beside its key and value, roughly.
+const OVERHEAD: usize = 32;
+
+impl WriteOps {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    pub fn put(&mut self, column: Column, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> &mut Self {
+        let (key, value) = (key.as_ref().to_vec(), value.into());
+        let bytes = key.len().saturating_add(value.len());
+        self.add(WriteOp::Put { column, key, value }, bytes)
+    }
+
+    pub fn delete(&mut self, column: Column, key: impl AsRef<[u8]>) -> &mut Self {
+        let key = key.as_ref().to_vec();
+        let bytes = key.len();
+        self.add(WriteOp::Delete { column, key }, bytes)
+    }
+
+    /// Removes all keys from `from`, inclusive, to `to`, exclusive.
+    pub fn delete_range(
+        &mut self,
+        column: Column,
+        from: impl AsRef<[u8]>,
+        to: impl AsRef<[u8]>,
+    ) -> &mut Self {
+        let (from, to) = (from.as_ref().to_vec(), to.as_ref().to_vec());
+        let bytes = from.len().saturating_add(to.len());
+        self.add(WriteOp::DeleteRange { column, from, to }, bytes)
+    }
+
+    /// Adds all of `more` behind these.
+    pub fn append(&mut self, more: Self) -> &mut Self {
+        self.bytes = self.bytes.saturating_add(more.bytes);
+        self.list.extend(more.list);
+        self
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// About how many bytes these changes take in memory.
+    pub fn size(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &WriteOp> {
+        self.list.iter()
+    }
+
+    fn add(&mut self, op: WriteOp, bytes: usize) -> &mut Self {
+        self.bytes = self.bytes.saturating_add(bytes).saturating_add(OVERHEAD);
+        self.list.push(op);
+        self
+    }
+}

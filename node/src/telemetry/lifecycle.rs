@@ -1,0 +1,110 @@
+//! How the node lives: whether it starts, waits for its key, takes part in its cluster or stops.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairpost_proto::view::View;
+use tokio::sync::Mutex;
+
+use super::assess::{Answer, Probe, Report};
+use super::members::{self, Members};
+use super::local_status::LocalStatus;
+use super::verdicts;
+use crate::host::clock;
+use crate::telemetry::health::Check;
+
+pub enum Lifecycle {
+    /// It opens what it owns, or goes back to an earlier entry.
+    Starting,
+    /// It waits for the key ceremony or takes part in it.
+    Ceremony,
+    /// It takes part in its cluster, though it need not be ready.
+    Running(Box<RunningState>),
+    /// It stops: it was told to, or a part of it failed.
+    Stopping,
+}
+
+impl Lifecycle {
+    pub(super) const fn word(&self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::Ceremony => "ceremony",
+            Self::Running(_) => "running",
+            Self::Stopping => "stopping",
+        }
+    }
+
+    pub(super) fn not_ready(&self) -> Option<String> {
+        let because = match self {
+            Self::Starting => "it is opening its databases",
+            Self::Ceremony => {
+                "it is waiting for the key ceremony, which generates the cluster's key: start it with `fairpostctl \
+                 key ceremony`"
+            }
+            Self::Running(running) => return running.own.health.not_ready(),
+            Self::Stopping => "it is stopping",
+        };
+        Some(because.to_owned())
+    }
+
+    pub(super) fn checks(&self) -> Vec<Check> {
+        let name = match self {
+            Self::Running(running) => return running.own.health.checks(),
+            Self::Ceremony => "ceremony",
+            Self::Starting => "start",
+            Self::Stopping => "stop",
+        };
+        vec![Check::new(name, self.not_ready())]
+    }
+}
+
+pub struct RunningState {
+    pub(super) own: LocalStatus,
+    pub(super) view: Arc<View>,
+    index: u16,
+    pub(super) verdicts: verdicts::Handle,
+    members: Mutex<Members>,
+}
+
+impl RunningState {
+    pub fn new(index: u16, own: LocalStatus, verdicts: verdicts::Handle) -> Self {
+        let view = Arc::clone(&own.contact.view);
+        Self { own, view, index, verdicts, members: Mutex::default() }
+    }
+
+    /// What this node says of itself. Its clock is the measure, so there is no offset.
+    fn answer(&self) -> Result<Answer, String> {
+        let status = self.own.status().map_err(|error| error.to_string())?;
+        Ok(Answer { clock_offset_millis: 0, ..Answer::new(status, clock::now(), Duration::ZERO) })
+    }
+
+    /// The same, as of a member that was asked.
+    pub(super) fn probe(&self) -> Probe {
+        let member = self.view.members().get(usize::from(self.index));
+        let address = member.map(|member| member.address.clone()).unwrap_or_default();
+        Probe { name: self.own.name.clone(), address, outcome: self.answer() }
+    }
+
+    /// What all members say, and what it amounts to; at most so old as answers are kept.
+    pub(super) async fn report(&self) -> Report {
+        let peers = &self.own.contact.peers;
+        let ask = |member, patience| {
+            let own = (member == self.index).then(|| self.answer());
+            async move {
+                match own {
+                    Some(own) => own,
+                    None => members::ask(peers.admin(member), patience).await,
+                }
+            }
+        };
+        // One round at a time: whoever comes meanwhile waits for its end, and takes what it brought.
+        let probes = self.members.lock().await.look(&self.view, Instant::now(), ask).await;
+        let trust = self.own.history.trust();
+        Report::of_cluster(
+            &trust.at(self.view.epoch()).unwrap_or_else(|| (*trust).clone()),
+            &probes,
+            &[],
+            clock::now(),
+        )
+    }
+}

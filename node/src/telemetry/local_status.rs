@@ -1,0 +1,101 @@
+//! How this node is, in its own words: what it answers to operators and members, and shows on its page.
+
+use std::path::PathBuf;
+use std::time::Instant;
+
+use fairpost_api::v1::{NodeStatus, ShareState};
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::level::Level;
+
+use super::Acknowledgements;
+use crate::contact::RequestCoordinator;
+use crate::epochs::handover::EpochHandover;
+use crate::host::{clock, usage};
+use crate::keys::TlsFile;
+use crate::telemetry::health::Health;
+use crate::witness;
+
+/// Everything that a node tells of itself. Clones are the same.
+#[derive(Clone)]
+pub struct LocalStatus {
+    pub name: String,
+    pub contact: RequestCoordinator,
+    pub health: Health,
+    pub started: Instant,
+    pub tls: TlsFile,
+    pub data: PathBuf,
+    pub history: crate::history::Handle,
+    pub succession: std::sync::Arc<crate::epochs::next_epoch::SharedEpochState>,
+    pub hand_over: EpochHandover,
+    /// Of which alarms operators know.
+    pub acknowledgements: Acknowledgements,
+}
+
+impl LocalStatus {
+    /// The last deadline of the epoch before, as long as this node does not hold what that has decided.
+    pub(super) fn epoch_before_until(&self) -> Option<Timestamp> {
+        let before = self.history.state(self.contact.view.epoch().checked_sub(1)?);
+        self.hand_over
+            .last_deadline_before()
+            .filter(|_| before.completeness != crate::store::Completeness::Complete)
+    }
+
+    pub fn status(&self) -> Result<NodeStatus, witness::Error> {
+        // First: whoever hears that this node has stopped takes its ledger for whole.
+        let next_epoch = self.hand_over.next_epoch();
+        let (raft, witness) = (self.contact.consensus.status(), &self.contact.witness);
+        let state = self.contact.ledger.state();
+        let leader =
+            raft.leader.and_then(|leader| self.contact.view.members().get(usize::try_from(leader).ok()?));
+        // Health looks only now and then.
+        let closed = || witness.closed_because().filter(|_| witness.is_closed());
+        let not_ready = self.contact.drain.reason().or_else(closed).or_else(|| self.health.not_ready());
+        let disk = usage::disk(&self.data);
+        let waits = witness.longest_uncertified();
+        let role = match raft.role {
+            // It follows, and nobody may count on its vote.
+            "follower" | "candidate" if self.contact.consensus.barred().is_some() => "learner",
+            role => role,
+        };
+        Ok(NodeStatus {
+            name: self.name.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            role: role.to_owned(),
+            term: raft.term,
+            leader: leader.map(|member| member.name.clone()).unwrap_or_default(),
+            last_log_index: raft.last_log_index,
+            applied_index: raft.applied_index,
+            sequence: state.sequence,
+            evidence_log_size: state.log.size(),
+            evidence_log_root: state.log.root().as_bytes().to_vec(),
+            share: if witness.may_sign() { ShareState::Working } else { ShareState::Closed }.into(),
+            ready: not_ready.is_none(),
+            not_ready_because: not_ready.unwrap_or_default(),
+            server_time_millis: clock::now().millis(),
+            uptime_seconds: self.started.elapsed().as_secs(),
+            voted_sequence: witness.voted()?,
+            epoch: self.contact.view.epoch(),
+            uncertified: witness.uncertified() as u64,
+            cpu_seconds: usage::cpu().as_secs_f64(),
+            resident_bytes: usage::resident_bytes(),
+            blamed: witness.blame().names(),
+            certificate_not_after_millis: self.tls.not_after().map(Timestamp::millis),
+            oldest_uncertified_millis: waits
+                .map(|waits| u64::try_from(waits.as_millis()).unwrap_or(u64::MAX)),
+            drained: self.contact.drain.is_drained(),
+            disk_free_bytes: disk.map(|(free, _)| free),
+            disk_bytes: disk.map(|(_, all)| all),
+            disk_full_in_seconds: self.contact.space.full_in().map(|time| time.as_secs()),
+            acknowledged: self.acknowledgements.all(clock::now()),
+            level: state.level(&self.contact.view).get().into(),
+            newest_level: Level::NEWEST.get().into(),
+            era: raft.era,
+            epoch_before_until_millis: self.epoch_before_until().map(Timestamp::millis),
+            next_epoch,
+            has_taken_over: self.contact.ledger.tenure().has_taken_over(),
+            history: Some(self.history.holdings()),
+            pending_change: self.succession.pending_change(),
+            epoch_from_millis: self.hand_over.begins().map(Timestamp::millis),
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! What is not counted where it happens, but looked at: gauges, each second, and whom a leader hears.
+//!
+//! What a scrape costs must not depend on how expensive a value is to find: nothing is computed when somebody asks.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use fairpost_proto::chain::Anchor;
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::view::View;
+use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::sleep_until;
+use tracing::{info, warn};
+
+use super::LocalStatus;
+use crate::contact::RequestCoordinator;
+use crate::host::shutdown::halted;
+use crate::host::{ticker, clock, usage};
+use crate::{ledger, store};
+
+/// How often it is looked.
+const EVERY: Duration = Duration::from_secs(1);
+/// Every so many looks, the disk is looked at.
+const DISK_EVERY: u32 = 10;
+
+/// After so many looks at which nothing was heard of a member it counts as silent: right after an election all have yet to answer.
+const QUIET: u32 = 2;
+/// After so many without a leader that is said: an election takes about one.
+const LEADERLESS: u32 = 5;
+
+/// At how many looks, one after the other, nothing was heard of a member.
+#[derive(Default)]
+struct Silence(BTreeMap<u16, u32>);
+
+impl Silence {
+    /// What is new of a member: that it was heard again, or is silent now, after so many looks.
+    fn look(&mut self, member: u16, heard: bool, most: u32) -> Option<bool> {
+        let looks = self.0.entry(member).or_default();
+        if heard {
+            return (std::mem::take(looks) >= most).then_some(true);
+        }
+        *looks = looks.saturating_add(1);
+        (*looks == most).then_some(false)
+    }
+}
+
+pub struct Service {
+    pub index: u16,
+    pub own: LocalStatus,
+}
+
+impl Service {
+    pub async fn run(self, mut stop: watch::Receiver<bool>) {
+        self.begin();
+        let (mut disk, mut silence) = (None::<JoinHandle<()>>, Silence::default());
+        for look in 0_u32.. {
+            self.sample();
+            self.listen(&mut silence);
+            let next = self.own.hand_over.next_epoch();
+            let is_half = next.is_some_and(|next| !next.is_agreed);
+            gauge!("fairpost_epoch_half_ended").set(f64::from(u8::from(is_half)));
+            let is_left = self.own.history.has_share_to_erase();
+            gauge!("fairpost_share_to_erase").set(f64::from(u8::from(is_left)));
+            // A disk that hangs takes one thread, and no more.
+            if look % DISK_EVERY == 0 && disk.as_ref().is_none_or(JoinHandle::is_finished) {
+                let folder = self.own.data.clone();
+                disk = Some(tokio::task::spawn_blocking(move || store::metrics::sample(&folder)));
+            }
+            tokio::select! {
+                () = halted(&mut stop) => break,
+                () = sleep_until(ticker::next(EVERY)) => {}
+            }
+        }
+        gauge!("fairpost_ready").set(0.0);
+        gauge!("fairpost_signing").set(0.0);
+    }
+
+    fn begin(&self) {
+        let (RequestCoordinator { view, witness, consensus, .. }, own) = (&self.own.contact, self.index);
+        gauge!("fairpost_view_epoch").set(view.epoch() as f64);
+        gauge!("fairpost_members").set(view.quorum().n() as f64);
+        gauge!("fairpost_quorum").set(view.quorum().q() as f64);
+        witness.expect(names(view).map(|(_, name)| name));
+        consensus.expect(names(view).filter(|(index, _)| *index != own).map(|(_, name)| name));
+    }
+
+    /// Says once that a member has fallen silent, and once that it is back. Only the leader hears of all. Where there is none, each
+    /// member says once whom it can't reach.
+    fn listen(&self, silence: &mut Silence) {
+        let (RequestCoordinator { view, consensus, .. }, own) = (&self.own.contact, self.index);
+        let others = || (0_u16..).zip(view.members()).filter(move |(index, _)| *index != own);
+        if silence.look(own, consensus.leader().is_some(), LEADERLESS) == Some(false) {
+            let failed = others().filter_map(|(index, member)| {
+                let because = consensus.failure(index.into())?;
+                Some(format!("{}: {because}", member.name))
+            });
+            let unreached = failed.collect::<Vec<_>>().join("; ");
+            warn!(unreached, "no leader has been known for some seconds");
+        }
+        for (index, member) in others() {
+            let Some(heard) = consensus.hears(index.into()) else { return };
+            match silence.look(index, heard, QUIET) {
+                Some(true) => info!(member = member.name, "a member answers the leader again"),
+                Some(false) => {
+                    let because = consensus.failure(index.into());
+                    warn!(member = member.name, because, "a member does not answer the leader");
+                }
+                None => {}
+            }
+        }
+    }
+
+    fn sample(&self) {
+        let LocalStatus { contact, health, tls, .. } = &self.own;
+        let others = names(&contact.view).filter(|(index, _)| *index != self.index);
+        contact.consensus.sample(others.map(|(index, name)| (u64::from(index), name)));
+        contact.witness.sample(names(&contact.view));
+        ledger::metrics::sample(&contact.ledger.state());
+        self.own.history.sample();
+        let until = self.own.epoch_before_until().map_or(0, |until| until.seconds());
+        gauge!("fairpost_epoch_before_until_timestamp_seconds").set(until as f64);
+        // Another one may take its place while the node runs.
+        ends("tls", tls.not_after());
+        ends("anchor", next_end(contact.view.anchors(), clock::now()));
+        gauge!("fairpost_ready").set(if health.not_ready().is_none() { 1.0 } else { 0.0 });
+        // What a drained node does not do is take requests.
+        let signs = health.checks().iter().all(|check| check.ready || check.name == "drain");
+        gauge!("fairpost_signing").set(if signs { 1.0 } else { 0.0 });
+        counter!("fairpost_process_cpu_seconds_total").absolute(usage::cpu().as_secs());
+        if let Some(bytes) = usage::resident_bytes() {
+            gauge!("fairpost_process_resident_memory_bytes").set(bytes as f64);
+        }
+    }
+}
+
+fn names(view: &View) -> impl Iterator<Item = (u16, &str)> {
+    (0..).zip(view.members()).map(|(index, member)| (index, member.name.as_str()))
+}
+
+/// When the next of these authorities ends; once all have, when the last one did. One that has ended can't be taken out of the view, and would
+/// hide the others.
+fn next_end(anchors: &[Anchor], now: Timestamp) -> Option<Timestamp> {
+    let all = || anchors.iter().map(Anchor::not_after);
+    all().filter(|end| *end > now).min().or_else(|| all().max())
+}
+
+fn ends(kind: &'static str, not_after: Option<Timestamp>) {
+    let seconds = not_after.map_or(f64::NAN, |time| time.millis() as f64 / 1000.0);
+    gauge!("fairpost_certificate_not_after_timestamp_seconds", "kind" => kind).set(seconds);
+}
+
+/// Describes this file's metrics to the exporter, and those that never change begin.
+pub fn describe() {
+    describe_gauge!("fairpost_build_info", "Always 1; the label gives the running version.");
+    gauge!("fairpost_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    describe_gauge!("fairpost_start_time_seconds", Unit::Seconds, "Start time of this process, as Unix time.");
+    static STARTED: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
+    gauge!("fairpost_start_time_seconds")
+        .set(STARTED.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
+    describe_gauge!(
+        "fairpost_ready",
+        "1 if this server is ready: it knows a leader, its key share works, and its disk accepts writes."
+    );
+    gauge!("fairpost_ready").set(0.0);
+    describe_gauge!(
+        "fairpost_signing",
+        "1 if this server counts towards the quorum: it is ready, or would be if it were not drained."
+    );
+    gauge!("fairpost_signing").set(0.0);
+    describe_gauge!("fairpost_view_epoch", "Epoch (number of the cluster configuration) that this server is in.");
+    describe_gauge!(
+        "fairpost_epoch_half_ended",
+        "1 if this server has signed a new cluster configuration that too few other members have signed."
+    );
+    describe_gauge!(
+        "fairpost_epoch_before_until_timestamp_seconds",
+        "Latest mail deadline of the previous epoch, as Unix time; 0 if there is none, or this server has a copy of \
+         that epoch."
+    );
+    describe_gauge!(
+        "fairpost_share_to_erase",
+        "1 if this server has not yet erased its key share of a superseded epoch."
+    );
+    describe_gauge!("fairpost_members", "Members in the current cluster configuration.");
+    describe_gauge!("fairpost_quorum", "Quorum size: how many members' votes and signature shares a verdict requires.");
+    describe_gauge!(
+        "fairpost_certificate_not_after_timestamp_seconds",
+        Unit::Seconds,
+        "Certificate expiry as Unix time, by kind: tls is this server's own; anchor is the trusted CA that expires \
+         first."
+    );
+    describe_counter!(
+        "fairpost_process_cpu_seconds_total",
+        Unit::Seconds,
+        "CPU time used by this process, in whole seconds."
+    );
+    counter!("fairpost_process_cpu_seconds_total").absolute(0);
+    describe_gauge!(
+        "fairpost_process_resident_memory_bytes",
+        Unit::Bytes,
+        "Resident memory of this process, in bytes; Linux only."
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{after, anchor};
+
+    #[test]
+    fn an_authority_that_has_ended_does_not_hide_when_the_next_one_ends() {
+        let anchors = [anchor("Young", after(30)), anchor("Old", after(10)), anchor("Aging", after(20))];
+        let told = [0, 10, 20, 40].map(|now| next_end(&anchors, after(now)));
+        assert_eq!(told, [10, 20, 30, 30].map(|end| Some(after(end))));
+        assert_eq!(next_end(&[], after(0)), None);
+    }
+
+    #[test]
+    fn a_member_that_is_silent_is_named_once_and_once_when_it_is_back() {
+        let mut silence = Silence::default();
+        let heard = [true, false, true, false, false, false, false, true, true];
+        let news = heard.map(|heard| silence.look(3, heard, 2));
+        let (silent, back) = (Some(false), Some(true));
+        assert_eq!(news, [None, None, None, None, silent, None, None, back, None]);
+    }
+}

@@ -1,0 +1,218 @@
+//! Copies of each token on every server, so that a sender gets its proof from any one that is left.
+//!
+//! # Specification
+//!
+//! Whoever makes a token hands it to all other members (`broadcast`), many with one call. What comes in waits in memory until it is checked
+//! (`pending`), many together and when there is time (`verification`): a release never waits for that. Where somebody asks for a token that still waits, it is
+//! checked at once.
+//!
+//! What is missed, since a server was down or its memory full, or a token made before there was this, is found by going through the ledger
+//! (`repair`): once in all, and then what is new. There it is also found which certificates are missing: without one there is no proof.
+//!
+//! # Guarantees
+//!
+//! - Nothing counts as a token here that is not the cluster's signature, whoever handed it in, and a wrong one keeps out no right one
+//!   (`witness::service_tests`, `a_wrong_copy_keeps_no_right_one_out`).
+//! - A token that one member has made is soon on all (`each_token_is_soon_on_every_member`), also on those that were away
+//!   (`who_was_away_gets_what_it_missed`).
+//! - What members can have this server keep in memory is bounded (`pending`).
+
+mod verification;
+pub mod metrics;
+mod pending;
+mod broadcast;
+mod repair;
+
+use std::sync::Arc;
+
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::threshold::Token;
+use fairpost_proto::view::View;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::spawn_blocking;
+use tracing::debug;
+
+use super::blame;
+use super::collect_shares::Collector;
+use crate::host::shutdown::halted;
+use crate::ledger::Exchanges as _;
+use crate::members::Members;
+use crate::messages::TokenCopy;
+use crate::store::{self, Ledger, VerifiedToken};
+use crate::witness;
+use verification::VerificationResult;
+use pending::PendingTokens;
+use repair::RepairScan;
+
+/// How many tokens may wait to be handed to the others. Whoever misses one asks for it.
+const QUEUE: usize = 16 * 1024;
+
+struct Inner {
+    view: Arc<View>,
+    ledger: Ledger,
+    blame: blame::Handle,
+    pending: PendingTokens,
+    arrived: Notify,
+    made: mpsc::Sender<TokenCopy>,
+}
+
+/// Finds tokens, and takes them in.
+#[derive(Clone)]
+pub struct Handle(Arc<Inner>);
+
+impl Handle {
+    /// Whether a token for this verdict is here, checked or not.
+    pub fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
+        Ok(self.0.pending.has(exchange, verdict) || self.0.ledger.token(exchange, verdict)?.is_some())
+    }
+
+    /// The token for this verdict, if it is here: checked now, if it was not yet.
+    pub async fn token(
+        &self,
+        exchange: &ExchangeId,
+        verdict: Verdict,
+    ) -> Result<Option<VerifiedToken>, store::Error> {
+        let held = self.0.ledger.token(exchange, verdict)?;
+        if held.is_some() || !self.0.pending.has(exchange, verdict) {
+            return Ok(held);
+        }
+        let (inner, copies) = (Arc::clone(&self.0), self.0.pending.of(exchange));
+        // It is not joined only where the process ends.
+        let Ok(checked) = spawn_blocking(move || verification::check(&inner.view, copies)).await else {
+            return Ok(None);
+        };
+        let is_asked = |(id, of, _): &&(ExchangeId, Verdict, Token)| id == exchange && *of == verdict;
+        let right = checked.right.iter().find(is_asked).map(|(_, _, token)| *token);
+        match (self.0.settle(checked).await, right) {
+            // Whoever asks gets it all the same.
+            (Err(store::Error::NoRoom { .. }), Some(token)) => {
+                self.0.ledger.put_token(exchange, verdict, &token).await.map(Some)
+            }
+            (Err(store::Error::NoRoom { .. }), None) => Ok(None),
+            (settled, _) => settled.and_then(|()| self.0.ledger.token(exchange, verdict)),
+        }
+    }
+
+    /// A token was made here, and is kept: the others get it as well.
+    pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
+        let copy = TokenCopy { exchange: *exchange, verdict, token: token.to_bytes() };
+        if self.0.made.try_send(copy).is_err() {
+            debug!(%exchange, "the token replication queue is full: the other members will fetch the dropped tokens later");
+        }
+    }
+
+    /// Keeps a token that somebody else has made, and that was verified; the other members get it as well.
+    pub async fn keep(
+        &self,
+        exchange: &ExchangeId,
+        verdict: Verdict,
+        token: &Token,
+    ) -> Result<(), store::Error> {
+        if self.0.ledger.token(exchange, verdict)?.is_none() {
+            self.0.ledger.put_token(exchange, verdict, token).await?;
+            self.made(exchange, verdict, token);
+        }
+        Ok(())
+    }
+
+    /// Takes in what the member at this index has handed over: it is checked later.
+    pub fn ingest(&self, from: u16, copies: Vec<TokenCopy>) -> Result<(), store::Error> {
+        for copy in copies {
+            if self.0.ledger.token(&copy.exchange, copy.verdict)?.is_none()
+                && !self.0.pending.insert(from, copy)
+            {
+                debug!(
+                    from,
+                    "too many tokens from this member are awaiting verification: dropping one, to be fetched later"
+                );
+            }
+        }
+        self.0.arrived.notify_one();
+        Ok(())
+    }
+
+    /// Checks all that waits, without a rest, and keeps what is right: for whoever is about to read every token.
+    pub async fn check_all(&self) -> Result<(), store::Error> {
+        // As many as wait now: others go on coming.
+        for _ in 0..self.0.pending.count().div_ceil(verification::TOGETHER) {
+            let (view, copies) = (Arc::clone(&self.0.view), self.0.pending.next(verification::TOGETHER));
+            // It is not joined only where the process ends.
+            let Ok(checked) = spawn_blocking(move || verification::check(&view, copies)).await else {
+                return Ok(());
+            };
+            self.0.settle(checked).await?;
+        }
+        Ok(())
+    }
+
+    /// The tokens that are here for the verdicts on these exchanges.
+    pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<TokenCopy>, store::Error> {
+        let ledger = &self.0.ledger;
+        let mut copies = Vec::new();
+        for exchange in exchanges {
+            if let Some(last) = ledger.standing(exchange)?
+                && let Some(token) = ledger.token(exchange, last.verdict)?
+            {
+                copies.push(TokenCopy {
+                    exchange: *exchange,
+                    verdict: last.verdict,
+                    token: token.to_bytes(),
+                });
+            }
+        }
+        Ok(copies)
+    }
+}
+
+impl Inner {
+    /// Keeps those that are right, and blames who sent the others.
+    async fn settle(&self, checked: VerificationResult) -> Result<(), store::Error> {
+        let VerificationResult { right, wrong, all } = checked;
+        for (from, TokenCopy { exchange, verdict, token }) in wrong {
+            self.blame.share(from, &exchange, verdict, &token);
+        }
+        if !right.is_empty() {
+            self.ledger.put_tokens(&right).await?;
+            metrics::copied(right.len());
+        }
+        // Only now: meanwhile whoever asks finds them here.
+        self.pending.remove(&all);
+        Ok(())
+    }
+}
+
+/// The tasks that spread, check and look for what is missing.
+pub struct Service {
+    inner: Arc<Inner>,
+    made: mpsc::Receiver<TokenCopy>,
+    index: u16,
+    members: Arc<dyn Members>,
+}
+
+impl Service {
+    /// For the member at `index`.
+    pub fn new(
+        view: Arc<View>,
+        index: u16,
+        ledger: Ledger,
+        blame: blame::Handle,
+        members: Arc<dyn Members>,
+    ) -> (Self, Handle) {
+        let (sender, made) = mpsc::channel(QUEUE);
+        let (pending, arrived) = (PendingTokens::default(), Notify::new());
+        let inner = Arc::new(Inner { view, ledger, blame, pending, arrived, made: sender });
+        (Self { inner: Arc::clone(&inner), made, index, members }, Handle(inner))
+    }
+
+    pub async fn run(self, collector: Collector, witness: witness::Handle, mut stop: watch::Receiver<bool>) {
+        let Self { inner, made, index, members } = self;
+        let survey = RepairScan::new(Arc::clone(&inner), index, Arc::clone(&members), collector, witness);
+        let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();
+        tokio::select! {
+            () = halted(&mut stop) => {}
+            () = broadcast::run(made, others, members) => {}
+            () = verification::run(&inner) => {}
+            () = survey.run() => {}
+        }
+    }
+}
