@@ -1,9 +1,9 @@
-//! A node's own configuration: where its files are, where it listens, how patient its Raft is.
+//! A server's local configuration: file paths, listen addresses, Raft timeouts and limits.
 //!
-//! Nothing that the cluster must agree on is configured here: members, quorum, skew, grace and lifetimes stand in the
-//! view. Relative paths are relative to the file's own folder. An unknown key is an error, so that a typo can't pass for
-//! a default. A value is taken from the environment (`FAIRPOSTD_…`, a double underscore between table and key) before the
-//! file, and from the file before the default.
+//! Nothing that the cluster must agree on is configured here: members, quorum, skew, grace period and lifetimes are in
+//! the view. Relative paths are resolved against the file's directory. Unknown keys are errors, so that a typo does not
+//! silently select a default. Environment variables (`FAIRPOSTD_…`, with a double underscore between table and key)
+//! override the file.
 
 pub mod credential;
 

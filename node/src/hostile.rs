@@ -1,6 +1,6 @@
-//! Hostile bytes for what a node reads: from its callers, from its disk, and in its configuration.
+//! Fuzzing of everything that a server parses: requests, stored data and configuration.
 //!
-//! What Raft reads has its targets in `consensus/tests/hostile.rs`.
+//! Raft's fuzz targets are in `consensus/tests/hostile.rs`.
 
 use std::fmt::Display;
 use std::fs;
@@ -21,12 +21,14 @@ use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{Block, ClaimedExchanges, Exchange, State};
 use crate::machine::{IntakeError, SnapshotReader};
 use crate::store::{
-    self, Column, Database, Durability, DataDir, Handle, DataDirOwner, MemoryBudget, WriteOps, Store, Writer,
+    self, Column, DataDir, DataDirOwner, Database, Durability, Handle, MemoryBudget, Store, WriteOps, Writer,
 };
 use crate::testing::{World, after};
 use crate::witness;
 use crate::witness::blame::{ClearedBlame, Kind, Record};
-use crate::witness::store::{Error as StoreError, Receipt, StoredStatement, Store as WitnessStore, stored_number};
+use crate::witness::store::{
+    Error as StoreError, Receipt, Store as WitnessStore, StoredStatement, stored_number,
+};
 use crate::witness::tally::{CountedVote, LeafSet, Tally};
 
 /// How errors of records name the place.
@@ -109,7 +111,8 @@ struct Disk {
 impl Disk {
     fn new(store: Store, columns: &[Column]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(&folder.path().join("db"), columns, &MemoryBudget::new(8 << 20)).unwrap();
+        let database =
+            Database::open(&folder.path().join("db"), columns, &MemoryBudget::new(8 << 20)).unwrap();
         let (writer, _) = Writer::start(database.clone(), store, |_| {}).unwrap();
         Self::of(database, writer, folder)
     }
@@ -333,10 +336,12 @@ fn files_of_a_node() {
         file("claims", "claims", ClaimedExchanges::open)
             .seed(ClaimedExchanges::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
             .places(&["claimed exchanges"]),
-        file("node-json", "node.json", move |path| DataDir::open(path.parent().unwrap(), &identity).map(drop))
-            .seed(fs::read(made.path().join("data/node.json")).unwrap())
-            // It names the folder, or the file in it.
-            .places(&["node.json", "the data directory", "/"]),
+        file("node-json", "node.json", move |path| {
+            DataDir::open(path.parent().unwrap(), &identity).map(drop)
+        })
+        .seed(fs::read(made.path().join("data/node.json")).unwrap())
+        // It names the folder, or the file in it.
+        .places(&["node.json", "the data directory", "/"]),
     ]);
 }
 

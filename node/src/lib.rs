@@ -1,8 +1,9 @@
-//! The Fairpost server: one of `n` that together reach one verdict for each exchange.
+//! The Fairpost server: one of `n` members of a Byzantine-fault-tolerant cluster that reaches one verdict for each
+//! exchange.
 //!
-//! A request goes one way through it: [`api`] takes it in, [`consensus`] orders it, [`ledger`] decides it, [`store`]
-//! keeps it, [`witness`] signs it, and [`api`] answers. [`server`] puts the parts together; [`config`] says where a
-//! node's files are.
+//! A request follows one path: [`api`] receives it, [`contact`] coordinates it, [`consensus`] orders it, [`ledger`]
+//! decides it, [`store`] persists it, and [`witness`] signs it. [`server`] wires the parts together, as set in
+//! [`config`]. ARCHITECTURE.md has a table of all modules.
 
 #![allow(missing_docs, reason = "names and errors say what they are")]
 

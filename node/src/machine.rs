@@ -1,10 +1,10 @@
-//! The shell around the ledger: takes entries from the consensus layer, has them decided, and writes what they did.
+//! Adapts the ledger to Raft's state machine interface: applies committed entries and stores their effects.
 //!
-//! It has no rules: [`crate::ledger`] decides, [`crate::store`] keeps.
+//! It contains no rules: [`crate::ledger`] decides, and [`crate::store`] persists.
 
+mod partial_snapshot;
 mod snapshot_boundary;
 mod snapshot_import;
-mod partial_snapshot;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,18 +21,19 @@ use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use prost::Message as _;
 
+use self::partial_snapshot::PartialSnapshot;
 pub use self::snapshot_boundary::SnapshotBoundary;
 #[cfg(test)]
 pub(crate) use self::snapshot_import::SnapshotReader;
 use self::snapshot_import::{BLOCK, EXCHANGE, HELD, STATE};
 pub use self::snapshot_import::{Error as IntakeError, describe};
-use self::partial_snapshot::PartialSnapshot;
 use crate::consensus::machine::{
-    AppliedPosition, CommittedEntry, Error, Machine, Records, RecordSink, Snapshot, Snapshots, SnapshotSource, StagedSnapshot,
+    AppliedPosition, CommittedEntry, Error, Machine, RecordSink, Records, Snapshot, SnapshotSource,
+    Snapshots, StagedSnapshot,
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, ClaimedPosition, LedgerPosition, Outcome, InvalidEntry};
+use crate::ledger::{self, ClaimedPosition, InvalidEntry, LedgerPosition, Outcome};
 use crate::members::Members;
 use crate::store::{self, Ledger, Record};
 
@@ -121,7 +122,8 @@ impl LedgerMachine {
         let entry = match Entry::parse(proposal) {
             Ok(entry) if self.ledger.level(&self.view) == Level::FIRST && revokes(&entry) => {
                 // For the servers that know the first level alone, it is none.
-                throttled!(self.reported, "none" => warn, index, "ignoring an entry that requires a higher feature level");
+                throttled!(self.reported, "none" => warn, index, "ignoring an entry that requires a higher \
+                    feature level");
                 return Ok(Err(entry.commands.len()));
             }
             Ok(entry) => entry,
@@ -224,7 +226,11 @@ impl Snapshots for LedgerMachine {
         held.map(|held| held.to_bytes().into()).unwrap_or_default()
     }
 
-    fn stage(&self, applied: AppliedPosition, records: Records) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, Error>> {
+    fn stage(
+        &self,
+        applied: AppliedPosition,
+        records: Records,
+    ) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, Error>> {
         Box::pin(async move {
             let options = snapshot_import::Options {
                 view: &self.view,

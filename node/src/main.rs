@@ -1,4 +1,4 @@
-//! `fairpostd`: runs a node.
+//! `fairpostd`: runs a server.
 
 mod shell;
 

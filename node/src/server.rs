@@ -16,8 +16,8 @@ mod files;
 mod host;
 mod listeners;
 mod options;
-mod retirement;
 mod raft_log_access;
+mod retirement;
 mod supervisor;
 
 use std::future::Future;
@@ -47,7 +47,8 @@ const RAFT_STOPPED: &str = "consensus has stopped on this server, and the log sa
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
     Asked,
-    /// It must go back to an earlier entry, which it does when it starts again: at once, [unless](StopReason::unless) it was asked to stop.
+    /// It must go back to an earlier entry, which it does when it starts again: at once, [unless](StopReason::unless)
+    /// it was asked to stop.
     TruncateFork,
     /// Its disk was full. It starts again at once, in the room that it had in reserve, or that there is now.
     DiskWasFull,
@@ -77,7 +78,11 @@ pub fn run(
     Box::pin(serve(config, manager, stop))
 }
 
-async fn serve(config: Config, manager: SystemdNotifier, mut stop: BoxFuture<'static, ()>) -> Result<StopReason, Error> {
+async fn serve(
+    config: Config,
+    manager: SystemdNotifier,
+    mut stop: BoxFuture<'static, ()>,
+) -> Result<StopReason, Error> {
     let started = Instant::now();
     // Ports before data: a second process fails before it touches anything.
     let (service, shown) = telemetry::Service::open(telemetry::Options {

@@ -1,4 +1,4 @@
-//! A small world for this crate's tests: four members, a dealt key, a CA, a sender and a recipient, all with real keys.
+//! Fixtures for this crate's tests: four members, a dealt key, a CA, a sender and a recipient, all with real keys.
 
 use std::path::Path;
 use std::pin::Pin;
@@ -30,7 +30,7 @@ use tonic::codegen::Bytes;
 
 use crate::ledger::{Block, State};
 use crate::messages::ReceivedVote;
-use crate::store::{DataDir, LedgerLocation, DataDirOwner, Ledger, MemoryBudget};
+use crate::store::{DataDir, DataDirOwner, Ledger, LedgerLocation, MemoryBudget};
 use crate::witness::tally::{self, LeafSet};
 
 /// How long a test waits for what must come.
@@ -237,7 +237,8 @@ impl World {
     pub(crate) fn ledger(&self, folder: &Path) -> Ledger {
         let owner = DataDirOwner { node: "n1".into(), cluster: self.view.cluster() };
         let folder = Arc::new(DataDir::open(folder, &owner).unwrap());
-        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))).unwrap()
+        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
+            .unwrap()
     }
 
     pub(crate) fn nro(&self, number: u8) -> Signed<Nro> {

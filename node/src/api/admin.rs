@@ -1,4 +1,4 @@
-//! The service for operators.
+//! The gRPC service for operators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use super::auth::Authenticator;
 use super::error::Answer;
 use super::{alarms, blame, error, feature_level, revocation};
 use crate::consensus::TransferDeclined;
-use crate::host::log_output;
 use crate::host::fair_semaphore::off_thread;
+use crate::host::log_output;
 use crate::keys::Passphrase;
 use crate::telemetry::LocalStatus;
 
@@ -84,7 +84,11 @@ impl Admin for AdminService {
         let rest = Duration::from_millis(request.into_inner().rest_millis).min(REST);
         let raft = self.own.contact.consensus.status();
         if !self.own.contact.consensus.is_leader() {
-            return Err(error::precondition("not_leader", format!("{} is not the leader", self.own.name), &[]));
+            return Err(error::precondition(
+                "not_leader",
+                format!("{} is not the leader", self.own.name),
+                &[],
+            ));
         }
         info!(%by, ?rest, "stepping down as leader at an operator's request");
         // Where nobody takes the lead, this node is silent from now on, and another is elected.
@@ -201,7 +205,9 @@ impl Admin for AdminService {
     async fn set_log_filter(&self, request: Request<SetLogFilterRequest>) -> Answer<LogFilter> {
         self.gate.operator_or(&request, self.index)?;
         let filter = log_output::filter().ok_or_else(|| {
-            error::unavailable("the log filter cannot be changed: the program that embeds this server controls logging")
+            error::unavailable(
+                "the log filter cannot be changed: the program that embeds this server controls logging",
+            )
         })?;
         if let Some(asked) = request.into_inner().filter {
             let wanted = if asked.is_empty() { &filter.configured } else { &asked };

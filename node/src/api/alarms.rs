@@ -1,4 +1,4 @@
-//! Alarms of which operators know.
+//! Acknowledging alarms, on an operator's request.
 
 use fairpost_api::v1::{AcknowledgeAlarmRequest, AcknowledgeAlarmResponse};
 use tonic::{Request, Response};
@@ -24,16 +24,16 @@ pub(super) async fn acknowledge(
     let AcknowledgeAlarmRequest { member, alarm, until_millis, comment } = request.into_inner();
     let kind = Kind::parse(&alarm).ok_or_else(|| {
         let words = Kind::ALL.map(Kind::word).join(", ");
-        error::bad_field(
-            "alarm",
-            "malformed",
-            format!("unknown alarm kind {alarm:?}; the kinds are {words}"),
-        )
+        error::bad_field("alarm", "malformed", format!("unknown alarm kind {alarm:?}; the kinds are {words}"))
     })?;
     if kind.is_members() {
         blame::member(&own.contact.view, &member)?;
     } else if !member.is_empty() {
-        return Err(error::bad_field("member", "malformed", format!("the alarm {alarm} applies to the whole cluster, not to one member")));
+        return Err(error::bad_field(
+            "member",
+            "malformed",
+            format!("the alarm {alarm} applies to the whole cluster, not to one member"),
+        ));
     }
     if comment.chars().count() > COMMENT || comment.chars().any(char::is_control) {
         let problem = format!("a comment must be one line of at most {COMMENT} characters");

@@ -1,4 +1,4 @@
-//! Blame and refusals as operators see them.
+//! Reports blamed members and refusals to sign to operators.
 
 use fairpost_api::v1::{Blame, BlameKind, Blames, Clearing, Refusal};
 use fairpost_proto::ids::KeyId;

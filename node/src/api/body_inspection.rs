@@ -1,4 +1,4 @@
-//! Bodies of requests and answers that are looked at as they pass.
+//! Inspects request and response bodies as they stream through.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

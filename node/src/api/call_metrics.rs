@@ -1,9 +1,9 @@
-//! How many gRPC calls this node answers, with which codes, and how fast.
+//! Metrics of gRPC calls: count, status code and latency.
 //!
 //! # Guarantees
 //!
-//! Labels are bounded, whatever is asked for: services and methods are those of the .proto files, everything else is
-//! `OTHER`; codes are those of gRPC (test `a_path_that_is_none_of_ours_is_counted_as_other`).
+//! Label cardinality is bounded, whatever is requested: services and methods are those of the .proto files, everything
+//! else is `OTHER`, and codes are gRPC's (test `a_path_that_is_none_of_ours_is_counted_as_other`).
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -218,7 +218,10 @@ mod tests {
 
     #[test]
     fn a_path_that_is_none_of_ours_is_counted_as_other() {
-        let calls = CallMetricsLayer::new(&[fairpost_api::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET]);
+        let calls = CallMetricsLayer::new(&[
+            fairpost_api::FILE_DESCRIPTOR_SET,
+            tonic_health::pb::FILE_DESCRIPTOR_SET,
+        ]);
         let found = |path: &str| {
             let method = calls.method(path);
             (method.service.clone(), method.method.clone(), method.seconds.is_none())

@@ -1,4 +1,4 @@
-//! The service for everybody: what this cluster and this node are.
+//! The public gRPC service that describes this cluster and this server.
 
 use std::sync::Arc;
 

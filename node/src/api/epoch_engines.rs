@@ -1,11 +1,12 @@
-//! The engines of this process, one for each epoch that runs here, and which of them a call is for.
+//! Routes each call to an engine. This process runs one engine for each active epoch.
 //!
 //! # Specification
 //!
-//! A call of a member or an operator goes to the epoch in its metadata ([`FOR_EPOCH`]). Without that it goes to the
-//! newest epoch at the port that it came to, which is what version 0.1.0-2 expects, or else to the newest of all.
+//! A call from a member or an operator goes to the epoch named in its metadata ([`FOR_EPOCH`]). Without that it goes to
+//! the newest epoch on the port that received it, as version 0.1.0-2 expects, or else to the newest of all.
 //!
-//! The metadata only routes: each engine checks its own gate and Raft group, and votes name their epoch.
+//! The metadata is only for routing: each engine authenticates the caller and checks the Raft group itself, and votes
+//! name their epoch.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,8 +30,8 @@ use super::auth::Authenticator;
 use super::exchange::ExchangeService;
 use super::{audit, error};
 use crate::contact::RequestCoordinator;
-use crate::epochs::joining::JoiningServer;
 use crate::epochs::change_driver::ChangeDriver;
+use crate::epochs::joining::JoiningServer;
 use crate::telemetry::Gauges;
 
 /// An engine whose epoch has begun.
@@ -80,8 +81,7 @@ pub(super) fn not_begun() -> Status {
 /// The epoch that a call names.
 pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Status> {
     let parse = |value: &http::HeaderValue| value.to_str().ok()?.parse().ok();
-    let malformed =
-        || error::bad_field("epoch", "malformed", format!("{FOR_EPOCH} must be an epoch number"));
+    let malformed = || error::bad_field("epoch", "malformed", format!("{FOR_EPOCH} must be an epoch number"));
     headers.get(FOR_EPOCH).map(|value| parse(value).ok_or_else(malformed)).transpose()
 }
 

@@ -1,5 +1,5 @@
-//! The service by which operators reconfigure a cluster. A call says by its content whether it is for the epoch that
-//! ends or for the one that begins, so both can share a port.
+//! The gRPC service with which operators reconfigure a cluster. A call's content determines whether it is for the old
+//! or the new epoch, so both can share a port.
 
 use std::sync::Arc;
 
@@ -20,15 +20,15 @@ use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use super::auth::Authenticator;
-use super::epoch_engines::{Engines, PendingEpoch, ActiveEngine};
+use super::epoch_engines::{ActiveEngine, Engines, PendingEpoch};
 use super::error::{self, Answer};
-use crate::epochs::sign_next_view::Caller;
+use crate::epochs::change_driver::ChangeDriver;
+use crate::epochs::epoch_files::ConfirmedView;
 use crate::epochs::handover::EpochHandover;
 use crate::epochs::joining::{self, JoiningServer};
-use crate::epochs::epoch_files::ConfirmedView;
-use crate::epochs::change_driver::ChangeDriver;
 use crate::epochs::next_epoch::SharedEpochState;
-use crate::epochs::{sign_next_view, fetch_claims};
+use crate::epochs::sign_next_view::Caller;
+use crate::epochs::{fetch_claims, sign_next_view};
 use crate::history;
 use crate::host::clock;
 use crate::keys::Passphrase;
@@ -60,7 +60,8 @@ impl EpochService {
         let newest = self.history.trust();
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
         Authenticator::new(next.unwrap_or(newest.view())).member(request)?;
-        let engine = self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch is not running on this server"))?;
+        let engine =
+            self.engines.get(epoch).ok_or_else(|| not_now(&"that epoch is not running on this server"))?;
         Ok(engine.member.hand_over.clone())
     }
 
@@ -172,9 +173,9 @@ impl Epochs for EpochService {
         }
         self.gate.operator(&request)?;
         let engine = match ApprovedChange::parse(&request.get_ref().change) {
-            Ok(change) => self
-                .ended_by(&change)
-                .ok_or_else(|| not_now(&"the epoch that this reconfiguration ends is not running on this server")),
+            Ok(change) => self.ended_by(&change).ok_or_else(|| {
+                not_now(&"the epoch that this reconfiguration ends is not running on this server")
+            }),
             Err(_) => self.engines.of(&request),
         }?;
         let caller = engine.gate.operator(&request)?.map_or(Caller::Operator, |_| Caller::Member);
@@ -229,7 +230,9 @@ impl Epochs for EpochService {
         let next = epoch.checked_add(1).and_then(|next| newest.view_of(next));
         Authenticator::new(next.unwrap_or(newest.view())).member(&request)?;
         let claims = self.engines.all().iter().find_map(|engine| engine.member.claims(epoch));
-        let claims = claims.ok_or_else(|| not_now(&"this server has no list of the exchanges that it claimed in that epoch"))?;
+        let claims = claims.ok_or_else(|| {
+            not_now(&"this server has no list of the exchanges that it claimed in that epoch")
+        })?;
         let size = claims.size();
         let piece = off(move || claims.piece(offset, fetch_claims::PIECE).map_err(error::internal)).await?;
         Ok(Response::new(GetClaimsResponse { size, piece }))

@@ -30,7 +30,7 @@ use tracing::{Instrument as _, Span};
 use super::admission::layer::ArrivalPermit;
 use super::admission::window::Permit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
-use super::contact::{VerifiedRequest, RequestCoordinator};
+use super::contact::{RequestCoordinator, VerifiedRequest};
 use super::error::{self, Answer};
 use super::watch::Watchers;
 use crate::host::clock;
@@ -90,7 +90,9 @@ impl ExchangeService {
         permit: &mut Option<Permit>,
     ) -> Result<Taken, Status> {
         if self.contact.drain.is_drained() {
-            return Err(error::unavailable("this server is not accepting requests at the moment: try another server"));
+            return Err(error::unavailable(
+                "this server is not accepting requests at the moment: try another server",
+            ));
         }
         let client = Client::of(&request);
         let PartyRequest { request, nro, evidence } = request.into_inner();
@@ -268,7 +270,8 @@ impl ExchangeService {
         }
         // What to do next must be said before the caller gives up.
         let certified = tokio::time::timeout(limit / 10 * 9, witness.certified(&admitted.exchange)).await;
-        let certified = certified.map_err(|_| error::unavailable("this server has no quorum certificate for the verdict yet"))?;
+        let certified = certified
+            .map_err(|_| error::unavailable("this server has no quorum certificate for the verdict yet"))?;
         let certified = certified.map_err(error::internal)?;
         let exchange = self.with_evidence(&certified)?;
         if let Some(dropped) = exchange.dropped {
@@ -278,7 +281,9 @@ impl ExchangeService {
             let (verdict, share) = witness.share(&certified)?;
             Ok((verdict, share, witness.certificate(&exchange)?, exchange))
         });
-        let signed = signed.await.map_err(|_| error::unavailable("the server is shutting down; try another server"))?;
+        let signed = signed
+            .await
+            .map_err(|_| error::unavailable("the server is shutting down; try another server"))?;
         let (verdict, share, certificate, exchange) = signed.map_err(|fault| match fault {
             witness::Error::Refused(refusal) => {
                 error::unavailable(format!("this server refuses to give its signature share: {refusal}"))
@@ -336,7 +341,9 @@ impl Service for ExchangeService {
         let limit = progress_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Proof, request).await?;
-            if let Some((exchange, certificate, token)) = self.received_bundle(&taken.admitted.exchange).await? {
+            if let Some((exchange, certificate, token)) =
+                self.received_bundle(&taken.admitted.exchange).await?
+            {
                 return Ok(Response::new(proof(exchange, &certificate, token)));
             }
             let Some((exchange, token)) = self.standing(&taken, Method::Proof).await? else {

@@ -1,4 +1,4 @@
-//! Raising the cluster's level.
+//! Raises the cluster's feature level.
 
 use std::time::Duration;
 

@@ -59,15 +59,22 @@ pub fn describe() {
     }
     counter!("fairpost_connections_closed_total").absolute(0);
     describe_counter!("fairpost_rejections_total", "Requests that this server rejected, by reason.");
-    describe_gauge!("fairpost_connections", "Open connections, by kind: strangers (anonymous clients), known (members \
-        and operators), handshakes.");
+    describe_gauge!(
+        "fairpost_connections",
+        "Open connections, by kind: strangers (anonymous clients), known (members \
+        and operators), handshakes."
+    );
     describe_counter!("fairpost_connections_closed_total", "Connections closed because there were too many.");
     describe_gauge!("fairpost_queue_depth", "Requests waiting, by queue.");
     describe_gauge!("fairpost_queue_working", "Requests being processed, by queue.");
 }
 
 /// Tells, for ever, how full this node is.
-pub async fn sample(connections: Connections, arrivals: ArrivalLimiter, admission: std::sync::Arc<Admission>) {
+pub async fn sample(
+    connections: Connections,
+    arrivals: ArrivalLimiter,
+    admission: std::sync::Arc<Admission>,
+) {
     loop {
         let of = |kind: &'static str, count: usize| {
             gauge!("fairpost_connections", "kind" => kind).set(count as f64)

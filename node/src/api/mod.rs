@@ -1,21 +1,21 @@
-//! The node's gRPC services. They parse, authenticate, and pass on; the rules are elsewhere.
+//! The server's gRPC services. They parse, authenticate and delegate; the protocol's rules are elsewhere.
 //!
-//! | service | who may call | file |
+//! | service | who may call | module |
 //! |---|---|---|
 //! | `Exchange` | anybody with a request signed by a party | [`exchange`] |
 //! | `Cluster` | anybody | [`cluster`] |
 //! | `Revocations` | anybody | [`revocation_status`] |
 //! | `Peer`, `Consensus` | members of the view, by TLS client certificate | [`peer`], [`raft`] |
-//! | `Tokens` | members; anybody who has made a token may hand it in | [`tokens`] |
+//! | `Tokens` | members; anybody who has combined a token may submit it | [`tokens`] |
 //! | `History` | members and operators of the newest view | [`history`] |
 //! | `Epochs` | operators and members | [`epochs`] |
-//! | `Audit` | operators alone | [`audit`] |
-//! | `Admin` | operators and members, likewise; what changes something, operators alone; the own share and TLS key, also this node's own identity | [`admin`] |
-//! | `Ceremony` | operators and members of the proposal, likewise | [`service`](crate::ceremony::service) |
+//! | `Audit` | operators only | [`audit`] |
+//! | `Admin` | operators; members for reading; this server's own identity for its key share and TLS key | [`admin`] |
+//! | `Ceremony` | operators and members of the proposal | [`service`](crate::ceremony::service) |
 //!
-//! [`epoch_engines`] finds the epoch that a call is for.
-//! [`admission`] says whose request is served now, and whose later or not at all. [`contact`] takes a party's request through the cluster,
-//! and [`watch`] waits with it for a verdict; [`members`](crate::members) is this node's side of the calls to others.
+//! [`epoch_engines`] routes a call to its epoch. [`admission`] decides whether a request is served, queued or shed.
+//! [`contact`] coordinates a party's request across the cluster, and [`watch`] streams its verdict.
+//! [`members`](crate::members) is the client side of calls to other members.
 
 pub mod admin;
 pub mod admission;
@@ -28,8 +28,8 @@ pub mod cluster;
 pub mod epoch_engines;
 pub mod epochs;
 pub mod exchange;
-pub mod history;
 mod feature_level;
+pub mod history;
 pub mod metrics;
 pub mod peer;
 pub mod raft;

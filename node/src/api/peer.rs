@@ -31,8 +31,10 @@ use super::exchange::limit;
 use crate::consensus::{LogComparison, MAX_SUSPICIONS, Position, sequencer};
 use crate::host::shutdown::halted;
 use crate::host::trace_spans::{self, TARGET, step};
-use crate::ledger::{Owner, ExchangeStatus, round};
-use crate::members::wire::{self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received_bundle, received};
+use crate::ledger::{ExchangeStatus, Owner, round};
+use crate::members::wire::{
+    self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received, received_bundle,
+};
 use crate::members::{LogResetStatus, VoteReceiver};
 use crate::messages::ReceivedVote;
 use crate::messages::bundle::OWN;
@@ -140,13 +142,17 @@ impl Peer for PeerService {
         let tenure = self.contact.ledger.tenure();
         let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == Owner::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
-            return Err(error::unavailable("this exchange belongs to the next epoch, whose members decide it"));
+            return Err(error::unavailable(
+                "this exchange belongs to the next epoch, whose members decide it",
+            ));
         }
         let unordered = |fault: sequencer::Error| error::unavailable(fault.to_string());
         let room = self.contact.sequencer.room(member, &commands).map_err(unordered)?;
         self.check(member, &commands).await?;
-        let spans =
-            trace_spans::under(&parents, || debug_span!(target: TARGET, "forward", commands = commands.len()));
+        let spans = trace_spans::under(
+            &parents,
+            || debug_span!(target: TARGET, "forward", commands = commands.len()),
+        );
         let first = spans.first().cloned().unwrap_or_else(Span::none);
         let ordered = self.contact.sequencer.order_in(room, commands).instrument(first).await;
         Ok(Response::new(ForwardResponse { results: ordered.map_err(unordered)? }))
@@ -224,7 +230,8 @@ impl Peer for PeerService {
         let (_, _place) = self.caller(&request)?;
         let GetStatementRequest { exchange, round } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
-        let malformed = || error::bad_field("round", "malformed", "the round number must be at least 1".into());
+        let malformed =
+            || error::bad_field("round", "malformed", "the round number must be at least 1".into());
         let round = Round::new(round).ok_or_else(malformed)?;
         let statement =
             self.contact.collector.statement(&exchange, round).await.map_err(|fault| match fault {

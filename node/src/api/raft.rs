@@ -1,16 +1,16 @@
-//! The service that carries Raft's messages, and this node's side of it.
+//! The gRPC transport for Raft messages: both the service and the client.
 //!
-//! A stream to a member is opened by its first message. To open it first and send then would take two round trips, which on a
-//! slow network is longer than Raft waits.
+//! A stream to a member is opened together with its first message. Opening it first would cost two round trips, which
+//! on a slow network exceeds Raft's timeout.
 //!
-//! What a message may say is for the consensus layer's guard; here it is made sure who says it.
+//! This module authenticates the sender. The consensus layer's guard validates the content.
 //!
-//! Entries go over a stream for each member that stays open (a `PeerStream`): a call of its own for each entry would cost
-//! both sides more than the entry does. It carries one message and then its answer, so an answer can't be taken for
-//! another's: a line whose answer nobody waited for is closed, and the next message opens a new one.
+//! Entries travel over one long-lived stream per member (a `PeerStream`), because a separate call would cost more than
+//! the entry itself. A stream carries one request and then its response, so responses cannot be mixed up: if the caller
+//! stops waiting, the stream is closed, and the next message opens a new one.
 //!
-//! Members take part in more than one Raft in their life: in that of their key ceremony, and then in the cluster's. Every call
-//! says which one it is for ([`GROUP`]), and one for another is not answered.
+//! A member belongs to several Raft groups over time: first the key ceremony's, then the cluster's. Every call names
+//! its group ([`GROUP`]), and calls for another group are rejected.
 
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -38,8 +38,8 @@ use super::error::Answer;
 use crate::consensus::guard::Violation;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
-use crate::host::shutdown::halted;
 use crate::host::log_throttle::{LogThrottle, throttled};
+use crate::host::shutdown::halted;
 use crate::members::calls::{self, connect, consensus_client};
 use crate::telemetry::assess::explain;
 

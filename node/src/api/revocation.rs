@@ -1,4 +1,4 @@
-//! Revoking people's certificates.
+//! Revokes users' certificates.
 
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> R
     let agreed = ApprovedRevocation::parse(&approved).and_then(|approved| approved.agreed(view));
     let revoked = agreed.map_err(|fault| error::bad_field("revocation", "invalid", fault.to_string()))?;
     if ledger.level(view) == Level::FIRST {
-        let message =
-            "the cluster is at feature level 1, which does not support revocation: raise it with `fairpostctl upgrade \
+        let message = "the cluster is at feature level 1, which does not support revocation: raise it with \
+            `fairpostctl upgrade \
              finish`";
         return Err(error::precondition("not_raised", message.into(), &[]));
     }

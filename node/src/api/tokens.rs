@@ -1,4 +1,4 @@
-//! The service that takes tokens in, and gives those that there are to members that lack them.
+//! The gRPC service that accepts tokens, and serves them to members that lack them.
 
 use std::sync::Arc;
 use std::time::Duration;

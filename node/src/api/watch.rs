@@ -1,31 +1,31 @@
-//! Watching an exchange: a stream that says how it stands, and ends with the verdict.
+//! Watching an exchange: a stream that reports its state and ends with the verdict.
 //!
 //! # Specification
 //!
-//! The first message comes at once: the verdict, if there is one, or undecided. While there is none, undecided is said
-//! again after every `SIGN_OF_LIFE`, so that the caller can tell a node that waits from one that hangs. A node that may have forgotten
-//! a verdict for now says that instead, and the stream ends: another one knows. A verdict is
-//! the last message. Once deadline and grace have passed by this node's clock, it asks for Expired, and asks again with
-//! every sign of life while the leader's clock says that it is too early.
+//! The first message is sent immediately: the verdict if there is one, otherwise undecided. Undecided is repeated as a
+//! keepalive every `SIGN_OF_LIFE`, so that the client can detect a hung server. A server that may be missing a verdict
+//! temporarily reports that instead and ends the stream, so that the client tries another. A verdict is the last
+//! message. Once the deadline and grace period have passed by this server's clock, it requests the verdict Expired, and
+//! retries at every keepalive while the leader's clock says that it is too early.
 //!
 //! # Relies on
 //!
-//! [`Handle::certified`](crate::witness::Handle::certified) wakes who waits for an exchange, and nobody else:
-//! nothing is polled.
+//! [`Handle::certified`](crate::witness::Handle::certified) wakes only the waiters of that exchange; nothing is polled.
 //!
 //! # Guarantees
 //!
-//! - A watcher costs a place of [`Watchers`], which are counted, for each party and in all; above that the call is turned
-//!   away. No number of connections, addresses or invented recipients gives a party more places ([`Party`]).
-//! - None of a sender's recipients without a certificate, who are one party, takes more than a small part of their places (test
-//!   `one_recipient_without_a_certificate_leaves_places_for_the_others`).
-//! - The place is free when all of the answer has gone out, and not when the verdict was given
-//!   (test `a_watcher_has_its_place_until_its_answer_has_gone_out_or_its_time_is_over`).
-//! - A stream ends after `LONGEST`, and when the node is told to stop: the caller then signs anew.
-//! - A stream whose caller takes nothing is asked for nothing, and can't end so. Its place is free soon after that all the same, and its
-//!   connection cut (test `who_takes_nothing_has_a_place_for_no_longer_than_a_stream_may_last`).
-//! - A caller that goes away takes its place, its waiter and its timers with it: its answer owns all of them, and no task
-//!   is left.
+//! - Each watch takes a permit from [`Watchers`], which has a limit per party and a total limit; beyond them the call
+//!   is rejected. More connections, addresses or invented recipients do not give a party more permits ([`Party`]).
+//! - A sender's recipients without a certificate count as one party, and each gets only a small part of its permits
+//!   (test `one_recipient_without_a_certificate_leaves_places_for_the_others`).
+//! - The permit is released when the whole response has been sent, not when the verdict is known (test
+//!   `a_watcher_has_its_place_until_its_answer_has_gone_out_or_its_time_is_over`).
+//! - A stream ends after `LONGEST`, or on shutdown. The client then signs a new request.
+//! - A stream whose client stops reading is not polled, so it cannot end that way. Its permit is still released soon
+//!   afterwards, and its connection is closed (test
+//!   `who_takes_nothing_has_a_place_for_no_longer_than_a_stream_may_last`).
+//! - When a client disconnects, its permit, waiter and timers are dropped with the response that owns them; no task
+//!   remains.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -45,13 +45,13 @@ use tonic_types::StatusExt as _;
 use super::admission::layer::ArrivalPermit;
 use super::admission::window::Window;
 use super::admission::{Admission, Party};
-use super::contact::{VerifiedRequest, RequestCoordinator};
+use super::contact::{RequestCoordinator, VerifiedRequest};
 use super::error;
 use super::exchange::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::halted;
-use crate::ledger::{Exchange, Owner, HandoverStage};
+use crate::ledger::{Exchange, HandoverStage, Owner};
 use crate::store::VerifiedToken;
 
 /// How often undecided is said again.
@@ -235,7 +235,8 @@ async fn verdict(
     tokio::select! {
         decided = certified => decided,
         expired = expiry(&contact, &admitted, &window, source) => expired,
-        () = handed_over(&contact, &admitted) => Err(error::unavailable("a reconfiguration has moved this exchange to the next epoch: retry")),
+        () = handed_over(&contact, &admitted) => Err(error::unavailable("a reconfiguration has moved this exchange to \
+            the next epoch: retry")),
     }
 }
 
@@ -315,7 +316,8 @@ mod tests {
     async fn who_takes_nothing_has_a_place_for_no_longer_than_a_stream_may_last() {
         let (seats, connection) = (Seats::new(1, 1), Connection::new());
         let long = Duration::from_secs(30);
-        let seat = |longest| WatchPermit::new(take(&seats, KEYS[0]).unwrap(), Arc::clone(&connection), longest);
+        let seat =
+            |longest| WatchPermit::new(take(&seats, KEYS[0]).unwrap(), Arc::clone(&connection), longest);
         // One that ends in time leaves its place, and the connection as it is.
         drop(seat(long));
         crate::testing::until("a free place", || take(&seats, KEYS[0]).is_ok()).await;

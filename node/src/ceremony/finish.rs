@@ -1,10 +1,10 @@
-//! The end of a ceremony: what it made goes where a node of the cluster looks for it.
+//! Installs the results of a key ceremony where the server expects them.
 //!
 //! # Specification
 //!
-//! Share, transcript, trust file, in this order, each synced before the next; then what was kept is destroyed. As long as
-//! the transcript is not there, the ceremony is not over, and all of this is done again. A share that does not match the genesis
-//! is none. Where the configuration names a passphrase, the share is encrypted with it.
+//! The key share, transcript and trust file are written in this order, each synced before the next; then the ceremony's
+//! state file is destroyed. Until the transcript exists the ceremony is not over, and all of this is repeated. A share
+//! that does not match the genesis is discarded. If a passphrase is configured, the share is encrypted with it.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -45,7 +45,8 @@ pub fn finish(config: &Config, paths: &Paths, state: &State, kept: Option<&Kept>
                     ShareFile::encrypt(&config.share, view, &config.name, &passphrase)
                 });
                 if let Err(problem) = encrypted {
-                    warn!(%problem, "the key share is not encrypted on disk: encrypt it with `fairpostctl share close`");
+                    warn!(%problem, "the key share is not encrypted on disk: encrypt it with `fairpostctl \
+                        share close`");
                 }
             }
         }

@@ -1,24 +1,25 @@
-//! Trials: whether whoever leads the ceremony's log orders what it is given.
+//! Leader probes: checks that the key ceremony's leader commits what it is sent.
 //!
 //! # Specification
 //!
-//! As in the cluster ([`crate::contact::leader_probes`]), a leader is measured by what comes about: a message that counts is to be in this
-//! node's log within the [patience](crate::consensus::Handle::progress_timeout).
+//! As in the cluster ([`crate::contact::leader_probes`]), a leader is judged by its progress: a valid message must
+//! appear in this server's log within the [progress timeout](crate::consensus::Handle::progress_timeout).
 //!
-//! - When half of that has passed for a message of this node's own, or one that an operator gave it, it asks the other members to try
-//!   it, too: suspicions of `f + 1` are needed, and each suspects on its own evidence only.
-//! - In a trial a member hands the message to the leader again and again, and when its patience is over suspects the leader, if that
-//!   has been the same for all that time.
-//! - A trial ends when the message would not count any more by this node's own log: it is there, or the attempt has gone on
-//!   without it. It ends after `LONGEST` times the patience in any case.
-//! - A node has `EACH` trials under way for each that asks, and for a message one that asks the others and one that another asked
-//!   for.
+//! - When half of the timeout has passed for this server's own message, or an operator's, it asks the other members to
+//!   probe too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
+//! - During a probe a member keeps resubmitting the message. At the timeout it suspects the leader, provided that the
+//!   leader has not changed.
+//! - A probe ends when the local log makes the message obsolete: it is committed, or the attempt has moved on. It
+//!   always ends after `LONGEST` timeouts.
+//! - A server runs at most `EACH` probes per requester, and per message one of its own and one requested by another
+//!   member.
 //!
 //! # Guarantees
 //!
-//! A leader that orders nothing, or nothing of one member, is replaced (`a_leader_that_does_not_order_a_message_is_replaced`).
-//! Who asks for a trial brings about no more than that: a message that does not count is not tried. And it is read only when there is a
-//! place for it, one after the other for each that asks (`what_a_member_would_have_tried_is_read_in_its_turn`).
+//! A leader that commits nothing, or censors one member, is replaced
+//! (`a_leader_that_does_not_order_a_message_is_replaced`). Requesting a probe achieves nothing else: invalid messages
+//! are not probed. A message is parsed only when a slot is free, one at a time per requester
+//! (`what_a_member_would_have_tried_is_read_in_its_turn`).
 
 use std::time::Duration;
 
@@ -28,8 +29,8 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::leader_timeout::{self, LONGEST, RETRY, measure};
-use super::state_machine::CeremonyMachine;
 use super::service::MessageProposer;
+use super::state_machine::CeremonyMachine;
 
 /// How many trials may be under way for each that asks.
 const EACH: usize = 8;

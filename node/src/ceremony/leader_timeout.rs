@@ -1,4 +1,4 @@
-//! Suspecting whoever leads and orders nothing: in the ceremony as in the cluster.
+//! Detects a leader that makes no progress. The key ceremony and the cluster both use it.
 
 use std::hash::Hash;
 use std::sync::Arc;

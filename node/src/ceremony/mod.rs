@@ -1,41 +1,44 @@
-//! The key ceremony of this node: from an approved proposal to a share, before there is a cluster.
+//! The key ceremony: distributed key generation (DKG), from an approved proposal to this server's key share. It runs
+//! before the cluster exists.
 //!
-//! Members that missed the end get the transcript and not the log: with the leader gone there may be no majority left that could
-//! send them the log.
+//! Members that missed the end fetch the transcript rather than the log: once the leader is gone, there may be no
+//! majority left to replicate the log.
 //!
 //! # Specification
 //!
-//! The members of the proposal keep a log of their own by Raft ([`state_machine`] applies it), in which the messages of
-//! [`fairpost_proto::ceremony`] are ordered. Whoever has one for it gives it to the node that leads ([`service`]), which
-//! orders it if it counts. Each node does what it has to do as often as the log changes ([`participant`]), and keeps what it
-//! must not forget in a file ([`state_file`]). Whoever leads and does not order what counts is replaced ([`leader_probe`]). With the token over the genesis there, it writes its share, the transcript and
-//! the trust file, in this order, and destroys what it kept ([`finish`]). From then on it is a node of the cluster, and gives
-//! the transcript to members that missed the end. A node that is given another proposal before there is a transcript begins anew:
-//! it destroys what it has of the ceremony for the old one.
+//! The proposal's members run a separate Raft group that orders the messages of [`fairpost_proto::ceremony`];
+//! [`state_machine`] applies them. Messages are submitted to the leader ([`service`]), which commits the valid ones.
+//! Each server takes its next step whenever the log changes ([`participant`]), and persists its secrets in a file
+//! ([`state_file`]). A leader that does not commit valid messages is replaced ([`leader_probe`]).
+//!
+//! Once the genesis has its threshold signature, the server writes its share, the transcript and the trust file, in
+//! this order, and destroys its state file ([`finish`]). It is then a cluster member, and serves the transcript to
+//! members that missed the end. A server that is given a different proposal before it has a transcript destroys the old
+//! ceremony's state and starts over.
 //!
 //! # Relies on
 //!
-//! - Raft for one order, and for nothing else: what a false leader can do is in [`fairpost_proto::ceremony`].
-//! - The folder keeps what was synced.
+//! - Raft for ordering only. [`fairpost_proto::ceremony`] describes what a Byzantine leader can do.
+//! - Synced writes being durable.
 //!
 //! # Guarantees
 //!
-//! - A node that was killed at any step goes on from there with the same messages (end-to-end test
+//! - A server that is killed at any step resumes with the same messages (end-to-end test
 //!   `every_node_is_killed_at_every_step_of_the_ceremony`).
-//! - A share is used only after it matched the commitment of a genesis that bears its token (`finish`).
-//! - What a member keeps during the ceremony is gone before it serves as a node of the cluster (`finish`).
+//! - A share is used only after it has matched the commitment of a signed genesis (`finish`).
+//! - The ceremony's secret state is destroyed before the server joins the cluster (`finish`).
 
 pub mod finish;
-pub mod state_file;
+pub mod leader_probe;
 pub(crate) mod leader_timeout;
-pub mod state_machine;
 pub mod participant;
 pub mod peers;
 pub mod service;
+pub mod state_file;
+pub mod state_machine;
 #[cfg(test)]
 pub(crate) mod testing;
 mod transcript;
-pub mod leader_probe;
 
 use std::path::PathBuf;
 

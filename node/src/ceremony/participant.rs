@@ -1,12 +1,12 @@
-//! What this node does in its ceremony: as often as the log changes, whatever [`Ceremony::next`] says.
+//! This server's part in the key ceremony: whenever the log changes, it does what [`Ceremony::next`] says.
 //!
 //! # Guarantees
 //!
-//! - What is to be kept is synced before any message that follows from it is sent.
-//! - A message is sent again, as it was, until the log has it.
-//! - A transcript of another member is adopted only if it holds for this node's own proposal (`checked`; test
+//! - State is synced before any message that depends on it is sent.
+//! - A message is resent unchanged until it is in the log.
+//! - Another member's transcript is adopted only if it verifies against this server's own proposal (`checked`; test
 //!   `a_transcript_is_adopted_if_it_is_whole_and_of_this_proposal`).
-//! - A member that is slow to give its transcript keeps this node from no other's (`catch_up`; test
+//! - A member that sends its transcript slowly does not block fetching from the others (`catch_up`; test
 //!   `a_transcript_without_an_end_keeps_nobody_from_another`).
 
 use std::collections::HashSet;
@@ -25,10 +25,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::state_machine::{CeremonyMachine, State};
+use super::leader_probe::ProbeRequester;
 use super::peers::Peers;
 use super::service::MessageProposer;
-use super::leader_probe::ProbeRequester;
+use super::state_machine::{CeremonyMachine, State};
 use super::{Error, state_file};
 
 /// How long to wait before a message that was not ordered is sent again: nothing tells when somebody leads.
@@ -162,7 +162,12 @@ where
     std::future::pending().await
 }
 
-async fn ask<T>(log: &CeremonyMachine, other: u16, mut turns: Interval, transcript: &impl Fn(u16) -> T) -> Infallible
+async fn ask<T>(
+    log: &CeremonyMachine,
+    other: u16,
+    mut turns: Interval,
+    transcript: &impl Fn(u16) -> T,
+) -> Infallible
 where
     T: Future<Output = Result<Option<Transcript>, String>>,
 {
@@ -170,16 +175,23 @@ where
         turns.tick().await;
         match transcript(other).await {
             Ok(None) => {}
-            Err(problem) => debug!(other, problem, "failed to ask a member whether its key ceremony has finished"),
+            Err(problem) => {
+                debug!(other, problem, "failed to ask a member whether its key ceremony has finished")
+            }
             Ok(Some(transcript)) => {
                 let state = log.state();
                 let checked = tokio::task::spawn_blocking(move || checked(&state, transcript)).await;
                 match checked.map_err(|error| error.to_string()).and_then(|checked| checked) {
                     Ok((ceremony, transcript)) => {
-                        info!(other, "the key ceremony finished without this server; adopting the verified transcript");
+                        info!(
+                            other,
+                            "the key ceremony finished without this server; adopting the verified transcript"
+                        );
                         log.adopt(ceremony, transcript);
                     }
-                    Err(problem) => warn!(other, problem, "rejected another member's key ceremony transcript"),
+                    Err(problem) => {
+                        warn!(other, problem, "rejected another member's key ceremony transcript")
+                    }
                 }
             }
         }

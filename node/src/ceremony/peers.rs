@@ -82,7 +82,11 @@ impl PeerLinks for Peers {
             async move {
                 let request = timed(TIMEOUT, CeremonySuspectRequest { suspicions, message });
                 if let Err(status) = within(TIMEOUT, client.suspect(request)).await {
-                    debug!(index, status = describe(&status), "failed to send a member the complaints about the leader");
+                    debug!(
+                        index,
+                        status = describe(&status),
+                        "failed to send a member the complaints about the leader"
+                    );
                 }
             }
         });

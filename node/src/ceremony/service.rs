@@ -18,10 +18,10 @@ use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
+use super::leader_probe::{LeaderProbes, ProbeRequester};
 use super::leader_timeout;
 use super::state_machine::CeremonyMachine;
 use super::transcript::{TranscriptSource, TranscriptStreams};
-use super::leader_probe::{ProbeRequester, LeaderProbes};
 use crate::consensus::{self, MAX_SUSPICIONS};
 use crate::host::fair_queue::{LimitScope, QueueLimits};
 use crate::host::fair_semaphore::{FairSemaphore, off_thread};
@@ -76,7 +76,8 @@ impl MessageProposer {
         account: ProbeRequester,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
-        let turn = self.reading.take(account, ()).await.map_err(|_| "too many key ceremony messages are queued")?;
+        let turn =
+            self.reading.take(account, ()).await.map_err(|_| "too many key ceremony messages are queued")?;
         off_thread(turn, read).await.map_err(|error| error.to_string())
     }
 
@@ -100,8 +101,10 @@ impl MessageProposer {
     }
 
     pub async fn pass_on(self) {
-        leader_timeout::pass_on(self.consensus.clone(), |suspicions| self.peers.suspect(suspicions, Vec::new()))
-            .await;
+        leader_timeout::pass_on(self.consensus.clone(), |suspicions| {
+            self.peers.suspect(suspicions, Vec::new())
+        })
+        .await;
     }
 
     /// Has a message ordered, on whose account it came, and gives why it does not count; nothing if it does, or if it is in the

@@ -1,13 +1,14 @@
-//! The file with what a member keeps during an attempt.
+//! The file with a member's secret state during one attempt of the key ceremony.
 //!
-//! It is no database: one that writes a log would keep copies of the secrets.
+//! It is not a database, because a write-ahead log would retain copies of the secrets.
 //!
 //! # Guarantees
 //!
-//! - After a crash there is the old content, the new, or none, never a part: [`StateFile::put`] returns when it is synced, and
-//!   [`StateFile::erase`] takes the name away first (`who_is_stopped_while_it_erases_starts_without_what_it_kept`).
-//! - What is replaced or erased is overwritten before its place is given back. On file systems and disks that write
-//!   elsewhere instead, copies can stay behind: the folder belongs on a disk that is encrypted.
+//! - Updates are atomic: after a crash the file has the old content, the new content, or does not exist.
+//!   [`StateFile::put`] returns after the sync, and [`StateFile::erase`] removes the name first
+//!   (`who_is_stopped_while_it_erases_starts_without_what_it_kept`).
+//! - Replaced or erased content is overwritten before its space is freed. Copy-on-write file systems and SSDs may still
+//!   retain copies, so the directory belongs on an encrypted disk.
 
 use std::path::PathBuf;
 use std::{fs, io};

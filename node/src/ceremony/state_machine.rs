@@ -1,6 +1,6 @@
-//! The ceremony as the machine that its log drives.
+//! The key ceremony as a Raft state machine.
 //!
-//! It is all in memory: the log is never purged, and is read again from its beginning at every start.
+//! It lives in memory: the log is never purged, and is replayed at every start.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::consensus::machine::{
-    AppliedPosition, CommittedEntry, Error, Machine, Records, RecordSink, Snapshot, Snapshots, SnapshotSource, StagedSnapshot,
+    AppliedPosition, CommittedEntry, Error, Machine, RecordSink, Records, Snapshot, SnapshotSource,
+    Snapshots, StagedSnapshot,
 };
 
 /// The state, and what it came from.

@@ -1,4 +1,4 @@
-//! Ceremonies in memory, for this room's tests.
+//! In-memory key ceremonies for this module's tests.
 
 use fairpost_proto::approval::ApprovedProposal;
 use fairpost_proto::ceremony::{Action, Ceremony, Kept, Message, Transcript};

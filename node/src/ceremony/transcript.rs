@@ -1,10 +1,12 @@
-//! The transcript as a stream, for those who may call.
+//! Streams the key ceremony's transcript to authorized callers.
 //!
 //! # Guarantees
 //!
-//! Who asks again and again and takes nothing has little of this node's memory: each has only so many calls under way, and a part is read
-//! when the one before it was taken (`a_part_is_read_when_it_is_taken_and_who_takes_none_has_few_calls`). As long as the ceremony goes on there is no
-//! file, and a call has the whole transcript in memory: so there are only so many of them in all. No member needs it then.
+//! A caller that sends many requests and reads nothing uses little memory: each caller has a concurrency limit, and a
+//! chunk is read only when the previous one was consumed
+//! (`a_part_is_read_when_it_is_taken_and_who_takes_none_has_few_calls`). While the ceremony runs there is no file, and
+//! each call holds the whole transcript in memory, so a total limit applies as well. No member needs the transcript
+//! then.
 
 use std::fs::File;
 use std::io::{self, Cursor, Read};
@@ -67,14 +69,16 @@ impl TranscriptStreams {
         &self,
         caller: KeyId,
     ) -> Result<BoxStream<'static, Result<TranscriptPart, Status>>, Status> {
-        let full = || error::overloaded("too many concurrent requests for the key ceremony transcript", RETRY);
+        let full =
+            || error::overloaded("too many concurrent requests for the key ceremony transcript", RETRY);
         let place = self.places.take(caller).ok_or_else(full)?;
         let source = self.source.clone();
         // The place is kept as long as the thread works, also when nobody waits any more.
         let opening = spawn_blocking(move || source.open().map(|source| Reading { source, _place: place }));
         let opened = opening.await.map_err(error::internal)?;
-        let reading =
-            opened.map_err(|error| Status::not_found(format!("this server has no key ceremony transcript: {error}")))?;
+        let reading = opened.map_err(|error| {
+            Status::not_found(format!("this server has no key ceremony transcript: {error}"))
+        })?;
         Ok(reading.stream())
     }
 }

@@ -1,10 +1,9 @@
-//! Secrets that the service manager hands over: systemd's credentials, which it decrypts into a folder that the node alone
-//! can read.
+//! systemd credentials: secrets that systemd decrypts into a directory that only this server can read.
 //!
 //! # Specification
 //!
-//! A path that begins with `credential:` names a file in `$CREDENTIALS_DIRECTORY` (systemd.exec(5)). It is there when the
-//! process starts, and can't be written. Root finds it in the folder of the unit, as long as that runs.
+//! A path that begins with `credential:` names a file in `$CREDENTIALS_DIRECTORY` (systemd.exec(5)). The file exists
+//! when the process starts, and is read-only. Root can find it in the unit's directory while the unit runs.
 
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What comes from leaders: entries and heartbeats, past the guard and to Raft.
+//! Handles AppendEntries: a leader's entries and heartbeats pass the guard and then go to Raft.
 
 use std::time::Instant;
 
@@ -65,7 +65,10 @@ impl Handle {
 
     /// What of a leader's message is for Raft now, and what has to wait until more is applied: its entries, or nothing. Then Raft hears of the
     /// leader, and of what is committed, without them.
-    async fn fitted(&self, request: AppendRequest) -> Result<(AppendRequest, Option<AppendRequest>), Refusal> {
+    async fn fitted(
+        &self,
+        request: AppendRequest,
+    ) -> Result<(AppendRequest, Option<AppendRequest>), Refusal> {
         if request.entries.is_empty() {
             return Ok((request, None));
         }
@@ -99,7 +102,8 @@ impl Handle {
         self.show(&request);
         // A bare heartbeat says nothing of the log.
         let of_log = request.prev_log_id.is_some() || !request.entries.is_empty();
-        let last = request.entries.last().map(|entry| (entry.log_id.index, apply_backlog::size(&request.entries)));
+        let last =
+            request.entries.last().map(|entry| (entry.log_id.index, apply_backlog::size(&request.entries)));
         let answer = in_turn(Some(turn), Box::pin(self.raft().append_entries(request))).await;
         if !matches!(answer, Ok(AppendResponse::HigherVote(_))) {
             self.inner().doubts.led(from);

@@ -1,15 +1,15 @@
-//! How much of the log waits to be applied here.
+//! Backpressure for entries that are committed but not yet applied.
 //!
 //! # Specification
 //!
-//! openraft hands on what is committed as it comes, and reads it into memory for that: a member that was away, and whose disk is slow, would
-//! take in the log faster than it applies it, until its memory is full. So a leader's entries wait at the door, and with them their answer,
-//! while more than [`MOST`] bytes that are committed are not applied yet. Meanwhile the leader is heard as ever.
+//! openraft reads committed entries into memory as they arrive. A member that is catching up with a slow disk would
+//! receive the log faster than it applies it, and run out of memory. So incoming entries, and the response to them, are
+//! delayed while more than [`MOST`] committed bytes are unapplied. Heartbeats still count meanwhile.
 //!
 //! # Guarantees
 //!
-//! What openraft holds of entries to be applied is bounded by [`MOST`] and one message, however slow the machine is (test
-//! `a_slow_member_takes_in_no_more`).
+//! openraft's queue of entries to apply is bounded by [`MOST`] plus one message, however slow the state machine is
+//! (test `a_slow_member_takes_in_no_more`).
 
 use std::collections::VecDeque;
 

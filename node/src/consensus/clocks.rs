@@ -1,26 +1,27 @@
-//! The members' clocks, and whether this node's own is fit to stamp entries.
+//! Tracks the members' clocks, and whether this server's clock is good enough to timestamp entries.
 //!
 //! # Specification
 //!
-//! Every message between members' Rafts carries its sender's clock. A member votes only for entries that it saw within the
-//! skew of the time that the leader stamped them with, and the ledger's time never goes back. So a leader whose clock is
-//! wrong would leave every exchange without a certificate, and one whose clock is ahead would drive the ledger's time so far
-//! that no later leader could do better until that time has come. Therefore:
+//! Every Raft message carries its sender's clock. A member votes only for entries that arrived within the allowed skew
+//! of their timestamp, and the ledger's time is monotonic. A leader with a wrong clock would therefore get no quorum
+//! certificates, and one whose clock is ahead would push the ledger's time so far that later leaders are blocked too.
+//! Therefore:
 //!
-//! - A leader that knows so many clocks to differ from its own by more than the skew that fewer than `q` members would
-//!   witness its entry stamps none, and sends no sign of life, so that another is elected (`Clocks::unfit`).
-//! - So does one whose log has an entry, not yet applied, that lies further ahead of its clock than the skew; nor does it stand for election.
+//! - If a leader's clock differs from so many others that fewer than `q` members would vote for its entries, it stops
+//!   proposing and sending heartbeats, so that another is elected (`Clocks::unfit`).
+//! - The same applies if its log has an unapplied entry that is more than the skew ahead of its clock. It then does not
+//!   run for election either.
 //! - A member grants no vote to a candidate whose clock differs by more than the skew (`Clocks::check_candidate`).
-//! - A member does not store an entry that is stamped further ahead of its clock than the skew (`Clocks::latest`,
-//!   [`guard::check_times`](super::guard)): whatever a leader says, the ledger's time never runs further ahead
-//!   than a majority's clocks and the skew.
+//! - A member does not store an entry whose timestamp is more than the skew ahead of its clock (`Clocks::latest`,
+//!   [`guard::check_times`](super::guard)). So the ledger's time never exceeds a majority's clocks plus the skew.
 //!
-//! What was heard of a clock is kept with the moment on this machine's steady clock, so that a jump of the own clock shows
-//! at once, and not only with the next message.
+//! Each clock reading is stored with the local monotonic time, so that a jump of the local clock is noticed
+//! immediately.
 //!
 //! # Relies on
 //!
-//! Fewer members than `n − q + 1` have wrong clocks or lie about them: else nobody could be certified anyway.
+//! Fewer than `n − q + 1` members have wrong clocks or lie about them. Otherwise no quorum certificate could form
+//! anyway.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,8 +78,10 @@ pub enum UnfitToLead {
     Log { now: Timestamp, last: Timestamp, skew: Span },
     #[error("this server was told to step down as leader")]
     Resting,
-    #[error("more than f members (the number of tolerated faults) suspect this leader, and no longer follow it in \
-        this term")]
+    #[error(
+        "more than f members (the number of tolerated faults) suspect this leader, and no longer follow it in \
+        this term"
+    )]
     Suspected,
     #[error(
         "this server's data was rolled back, so it may have lost entries that it acknowledged; another leader will \

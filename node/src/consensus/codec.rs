@@ -1,9 +1,9 @@
-//! How Raft's values are laid out, on disk and on the wire.
+//! The binary encoding of Raft's values, on disk and on the wire.
 //!
 //! # Specification
 //!
-//! Numbers are unsigned and big-endian; `x?` is a byte 0, or a byte 1 and `x`; `text` is UTF-8 behind a 16-bit
-//! length.
+//! Numbers are unsigned and big-endian. `x?` is a byte 0, or a byte 1 followed by `x`. `text` is UTF-8 with a 16-bit
+//! length prefix.
 //!
 //! | value | layout |
 //! |---|---|
@@ -15,10 +15,10 @@
 //!
 //! # Guarantees
 //!
-//! - Bytes of any origin are read without a panic, and without an allocation larger than they justify
-//!   ([`Reader`]; tests in `tests/hostile.rs`).
-//! - A value has one encoding: what is read writes back as the same bytes (same tests). Bytes that are left
-//!   over are an error ([`Reader::end`]).
+//! - Arbitrary input causes neither a panic nor an allocation out of proportion to its size ([`Reader`]; tests in
+//!   `tests/hostile.rs`).
+//! - The encoding is canonical: a decoded value encodes to the same bytes (same tests). Trailing bytes are an error
+//!   ([`Reader::end`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,27 +1,27 @@
-//! How often one member may bring about an election.
+//! Limits how often one member can cause an election.
 //!
 //! # Specification
 //!
-//! In Raft whoever names a later term ends the present one: in a candidate's call, and in an answer to a leader or to a candidate. A
-//! member that does so again and again would keep the others electing. Therefore:
+//! In Raft, anybody who names a higher term ends the current one, in a vote request or in a response. A member that did
+//! so repeatedly would cause endless elections. Therefore:
 //!
-//! - *Claims.* An answer that names a later term is believed if it is borne out: `f + 1` members, so an honest one, have
-//!   named that term or a later one. A member alone is believed as well, because it may be one that was cut off and has called
-//!   elections meanwhile, and takes part again only in a term after its own; but at once only the first time, and then
-//!   after pauses that double. An election breaks off a snapshot that this node sends, and the next leader begins anew: so meanwhile they
-//!   double much further, until there is time for it. But not where leaders were dropped lately: it may be this member that the others lack.
-//! - *Candidates.* A member is given its first vote at once, and its next ones after pauses that double, until another member has led, or
-//!   for long it has not called. To have led is no credit for itself: else it could be elected and
-//!   fall silent, again and again. The pauses of different voters run apart, and where so many members are down that all others have to
-//!   vote alike they would not meet for minutes. So a candidate that was refused shows the grants that it got in this term, and with
-//!   `f + 1`, so an honest member's, it gets the vote (`vote_grants`).
+//! - *Responses.* A higher term is accepted if `f + 1` members, and so an honest one, have reported it or a later one.
+//!   A single member is accepted too, because it may have raised its term while partitioned and can rejoin only in a
+//!   later one; but only with exponential backoff after the first time. An election aborts an outgoing snapshot, so
+//!   during a snapshot the backoff grows much further, until the transfer can finish. That does not apply if leaders
+//!   were deposed recently, since the others may need this very member.
+//! - *Candidates.* A member gets its first vote immediately, and later ones with exponential backoff, until another
+//!   member has been leader or it has been quiet for a long time. Its own leadership does not reset the backoff, or it
+//!   could be elected and go silent repeatedly. Different voters' timers drift apart, and when every remaining vote is
+//!   needed they might not coincide for minutes. So a rejected candidate presents the grants that it has in this term,
+//!   and with `f + 1` of them, including an honest member's, it gets the vote (`vote_grants`).
 //!
 //! # Guarantees
 //!
-//! One member alone brings about at most one election in each of the longest pauses, [`LONGEST`] elections' time for claims
-//! (test `a_liar_is_believed_ever_more_seldom`), or [`UNDISTURBED`] while a snapshot is sent (test
-//! `a_liar_leaves_time_for_a_snapshot`); and each voter by itself finds it due once in [`TURN`] elections' time
-//! (test `a_candidate_that_calls_too_often_waits`): without one that does, nobody votes for it.
+//! Through responses, a single member causes at most one election per maximum backoff: [`LONGEST`] election timeouts
+//! (test `a_liar_is_believed_ever_more_seldom`), or [`UNDISTURBED`] during a snapshot (test
+//! `a_liar_leaves_time_for_a_snapshot`). As a candidate, each voter admits it independently once in [`TURN`] election
+//! timeouts (test `a_candidate_that_calls_too_often_waits`), and unless one does, nobody votes for it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -139,7 +139,12 @@ mod tests {
     }
 
     /// After which seconds a member is believed that claims a later term each second from `first` to `last`.
-    fn believed(claims: &mut HigherTermReports, start: Instant, [first, last]: [u32; 2], disturbs: bool) -> Vec<u32> {
+    fn believed(
+        claims: &mut HigherTermReports,
+        start: Instant,
+        [first, last]: [u32; 2],
+        disturbs: bool,
+    ) -> Vec<u32> {
         let believe = |second: &u32| {
             let now = start + ELECTION * *second;
             claims.accept_term(2, (u64::from(*second), 2), disturbs, now)

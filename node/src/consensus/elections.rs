@@ -1,32 +1,33 @@
-//! When this node calls an election, and whom it votes for.
+//! When this server starts an election, and whom it votes for.
 //!
 //! # Specification
 //!
-//! openraft's followers wait for the leader's lease and then for an election's time, and call then, whether anybody would vote for them or
-//! not. A member whose clock, disk or link is bad would end one term after the other so. Therefore openraft's own timer is off, and this
-//! one is in its place:
+//! openraft's followers start an election after the leader's lease and the election timeout, whether or not anybody
+//! would vote for them. A member with a bad clock, disk or link would disrupt term after term. So openraft's timer is
+//! disabled and replaced by this one:
 //!
-//! - A member that has heard no leader for a time between the shortest and the longest of an election, drawn anew each time, asks the others
-//!   whether they would vote for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). That changes nothing, here or there.
-//! - It calls an election if a majority would, and has not heard a leader meanwhile. Else it asks again, ever more seldom.
-//! - A member would if it would take the candidate's call by all rules of the [`guard`], has heard no leader within its lease, which is the
-//!   shortest time of an election, and has no entry that the candidate lacks.
-//! - It calls in a term that is news to all that have answered. Others may have called in vain meanwhile, and have no vote left in their terms: with a
-//!   member that lies and says nothing, the one that has the last entry may need all of them.
-//! - Whoever asks so, and whoever is asked, shows its clock. So a member whose clock is wrong hears it from all others
+//! - A member that has not heard a leader within a randomized election timeout asks the others whether they would vote
+//!   for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). This changes no state.
+//! - It starts an election if a majority agrees and it still has not heard a leader. Otherwise it retries with backoff.
+//! - A member agrees if the request passes the [`guard`], it has heard no leader within the lease (the minimum election
+//!   timeout), and it has no entry that the candidate lacks.
+//! - The candidate picks a term higher than those of all respondents. They may have spent their votes in failed
+//!   elections, and if a Byzantine member stays silent, the only member with the last entry may need all of them.
+//! - Pre-vote requests and responses carry clock readings, so a member with a wrong clock learns of it from all others
 //!   ([`clocks`](super::clocks)).
-//! - A member of an earlier version does not know the question, and counts as one that would: then its answer to the call decides.
+//! - A member whose version has no PreVote counts as agreeing; its real vote then decides.
 //!
-//! On slow hosts these times [back off](super::backoff), unless more than `f` members oppose the leader. A member that
-//! was paused when its timeout ended waits once more: the leader's messages may be in its socket.
+//! On slow hosts these timeouts [back off](super::backoff), unless more than `f` members oppose the leader. A member
+//! that was paused when its timeout expired waits once more, because the leader's messages may be in its socket.
 //!
-//! A leader whose Raft waits for its disk sends no heartbeat. For as long as an election may take, it is heard all the same.
+//! A leader whose Raft is blocked on disk I/O sends no heartbeats itself. They are sent on its behalf for up to one
+//! election timeout.
 //!
 //! # Guarantees
 //!
-//! - One member that hears no leader, or takes nothing from it, brings about no election as long as the others hear it (test
+//! - A single member that cannot hear the leader, or rejects it, causes no election while the others hear it (test
 //!   `who_hears_no_leader_ends_no_term`).
-//! - Questions are no more than calls for whoever lies: what a call takes is checked when it comes.
+//! - A Byzantine member gains nothing from PreVote: the real vote request is checked in full.
 
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ use super::network::Network;
 use super::step_down::UnappliedTail;
 use super::transport::Transport;
 use super::types::{LogId, Vote};
-use super::{clocks, metrics, leader_transfer};
+use super::{clocks, leader_transfer, metrics};
 use crate::host::ticker;
 
 /// How many terms this node catches up with before it calls. Who lies could tell it of any.
@@ -179,9 +180,10 @@ impl Handle {
     }
 
     pub(super) async fn followed_since(&self) -> Result<LastLeaderContact, Refusal> {
-        let asked = self
-            .raft()
-            .with_raft_state(|state| LastLeaderContact { vote: *state.vote_ref(), heard: state.vote_last_modified() });
+        let asked = self.raft().with_raft_state(|state| LastLeaderContact {
+            vote: *state.vote_ref(),
+            heard: state.vote_last_modified(),
+        });
         Box::pin(asked).await.map_err(|error| Refusal::Fatal(error.to_string()))
     }
 

@@ -1,14 +1,14 @@
-//! Finding a leader that stamped two entries for one term and sequence.
+//! Detects equivocation: a leader that signed two entries for the same term and sequence number.
 //!
-//! Raft tells entries apart by term and index alone: of two for one place it keeps the one that came first, and passes over the
-//! other in silence. The heads are signed, and two of them convict their author; so an entry that comes for a place that is
-//! taken is compared with the one that is there; and every entry with those that were cut off from this node's log.
+//! Raft identifies entries by term and index only, and silently ignores a second entry for the same position. But entry
+//! headers are signed, so two of them prove misconduct. An entry for an occupied position is therefore compared with
+//! the stored one, and every entry is compared with those truncated from this server's log.
 //!
 //! # Guarantees
 //!
-//! What is given are two different heads of one signer for one term and sequence; whether the signatures hold is for
-//! whoever hears of it to check (`only_two_heads_of_one_signer_for_one_place_are_told`). In the usual case, of entries behind the end
-//! of the log, nothing is read.
+//! Only two different headers with the same signer, term and sequence number are reported; the receiver must verify the
+//! signatures (`only_two_heads_of_one_signer_for_one_place_are_told`). In the common case of appending to the log,
+//! nothing is read.
 
 use std::sync::Arc;
 

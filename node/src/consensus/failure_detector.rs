@@ -1,5 +1,5 @@
-//! This node's doubts in the other members: what [`suspicion`](super::suspicion) and [`election_limits`](super::election_limits) are told and
-//! asked, with clock and keys.
+//! The failure detector: wraps the pure [`suspicion`](super::suspicion) and [`election_limits`](super::election_limits)
+//! with a clock and keys.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use super::vote_grants::Electorate;
+use super::election_limits::{CandidateLimiter, HigherTermReports};
 use super::guard::Violation;
 use super::handle::Handle;
 use super::metrics;
-use super::election_limits::{CandidateLimiter, HigherTermReports};
 use super::suspicion::{BanReason, Suspicions};
 use super::types::{LogId, Vote};
+use super::vote_grants::Electorate;
 
 /// The most suspicions that are taken at a time: more than any view has members.
 pub const MAX_SUSPICIONS: usize = 64;
@@ -62,7 +62,11 @@ impl FailureDetector {
         drop(known);
         if dropped {
             metrics::leader_replaced();
-            warn!(leader, term, "too many members suspect the leader of being faulty: no longer following it in this term");
+            warn!(
+                leader,
+                term,
+                "too many members suspect the leader of being faulty: no longer following it in this term"
+            );
         }
         checked.map_err(|doubt| refused(leader, term, doubt))
     }
@@ -129,8 +133,13 @@ impl FailureDetector {
                     info!(by, suspect, term, "a member suspects the leader of being faulty");
                 } else {
                     // A member can sign any number of these, for ever later terms.
-                    debug!(by, suspect, term, "received a complaint about a member that this server does not know as \
-                        the leader of that term");
+                    debug!(
+                        by,
+                        suspect,
+                        term,
+                        "received a complaint about a member that this server does not know as \
+                        the leader of that term"
+                    );
                 }
                 metrics::suspected(electorate.name(by), electorate.name(suspect));
                 news = true;

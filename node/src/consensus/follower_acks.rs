@@ -1,9 +1,11 @@
-//! What members have confirmed to this node as leader, and who of them has lost some of it: its log, or its ledger behind a purged log.
+//! Tracks what followers have acknowledged to this leader, and detects one that has lost it: its log, or its ledger
+//! after the log was purged.
 //!
-//! openraft counts on what a member has confirmed. Its feature `loosen-follower-log-revert` has it count such a member anew, but where it stands among
-//! those that have most. Where a majority is four members or more, it can then take an entry for committed that no majority has
-//! (test `a_lost_log_commits_nothing_for_others`). So there openraft never hears of the loss: this node sends and counts nothing more in its term,
-//! and the next leader begins to count anew.
+//! openraft relies on acknowledgements. With its feature `loosen-follower-log-revert` it resets such a follower's
+//! progress, but leaves it ranked among the most advanced. When a majority is four or more members, it can then
+//! consider an entry committed that no majority has (test `a_lost_log_commits_nothing_for_others`). So in such clusters
+//! the loss is hidden from openraft: this server stops sending and counting for the rest of its term, and the next
+//! leader starts from scratch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

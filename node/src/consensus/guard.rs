@@ -1,49 +1,48 @@
-//! What is checked of a message before openraft sees it.
+//! Filters out Byzantine Raft messages before openraft sees them.
 //!
 //! # Specification
 //!
-//! openraft believes its peers. So a message from a peer is refused here unless
+//! openraft trusts its peers. So a peer's message is rejected here unless
 //!
-//! - the member that really sent it is the node that its vote names: nobody speaks for another;
-//! - a leader's message comes with a vote that says it is elected, a candidate's with one that says it is not;
-//! - its entries follow the entry that they say they follow, one by one, and none is of a later term than the
-//!   leader's own: a log has no hole and never runs ahead of its leader;
-//! - a snapshot does not go beyond its leader's term either;
-//! - no term and no index is beyond [`MAX_NUMBER`]: openraft counts on from what it is told, and would overflow;
-//! - a leader's message shows the grants of a majority for its term, and names no members but the view's
-//!   (`vote_grants`);
-//! - no entry is stamped further ahead of this node's clock than the skew, and no candidate's clock is further away
-//!   from it ([`clocks`](super::clocks));
-//! - each entry of the ledger's is signed by the leader in whose term it stands (`vote_grants`): nobody puts one down to another.
+//! - its authenticated sender is the node named in its vote;
+//! - a leader's vote is marked as elected, and a candidate's is not;
+//! - its entries are consecutive, follow the stated previous entry, and have no term above the leader's;
+//! - a snapshot has no term above the leader's either;
+//! - no term or index exceeds [`MAX_NUMBER`], because openraft would overflow when incrementing it;
+//! - a leader presents a majority's grants for its term, and no membership but the view's (`vote_grants`);
+//! - no entry's timestamp is more than the skew ahead of the local clock, and a candidate's clock is within the skew
+//!   ([`clocks`](super::clocks));
+//! - each ledger entry is signed by the leader of its term (`vote_grants`), so nobody can frame another leader.
 //!
-//! These rules need nothing but the message. Others need what this node knows:
+//! These rules need only the message. Others need local state:
 //!
-//! - a candidate's term is at most [`AHEAD`] beyond this node's own, and so is one that an answer names: nobody uses up
-//!   all terms;
-//! - an answer claims no entry but one of those that were sent, and no other before the first of the log: openraft counts on
-//!   from what it claims, and would overflow;
-//! - who lacks an entry that it had confirmed is not counted on any more (`follower_acks`);
-//! - an answer that names a later term is believed if others bear it out, and one member alone ever more seldom; nor may a
-//!   member call elections one after the other (`election_limits`);
-//! - a leader that `f + 1` members suspect is not followed in that term, and gets no vote for a while; a member that is convicted
-//!   is never followed (`suspicion`);
-//! - who leads, and has heard from a majority within its lease, is not voted away: openraft has only followers keep to the
-//!   lease, so that one call would depose any leader (test `a_call_deposes_no_leader`);
-//! - within the leader's lease nobody gets a vote but the successor that this leader has named (`leader_transfer`);
-//! - nothing in the message contradicts the order of what is committed here: what stands before it is of no later
-//!   leader, and what stands behind it of no earlier one. openraft takes a commitment of a later term for a later one
-//!   whatever its index, and panics when it applies from there (test `a_false_leader_does_not_stop_raft`). What is
-//!   committed is read just before openraft gets the message, and no other message and no snapshot comes in between
-//!   (test `what_comes_before_a_snapshot_is_installed_is_compared_with_it`). Only what a node commits as leader could.
+//! - the term in a vote request or a response is at most [`AHEAD`] above this server's, so terms cannot be exhausted;
+//! - a response acknowledges only entries that were sent, and reports no conflict before the first entry, because
+//!   openraft would overflow;
+//! - a follower that has lost an acknowledged entry is no longer counted (`follower_acks`);
+//! - a higher term in a response is accepted if other members confirm it, and from a single member only with
+//!   exponential backoff; elections by one member are rate-limited too (`election_limits`);
+//! - a leader that `f + 1` members suspect is not followed in that term, and gets no vote for a while; a member proven
+//!   to be Byzantine is never followed (`suspicion`);
+//! - a leader that has heard from a majority within its lease rejects vote requests. openraft applies the lease to
+//!   followers only, so one request would depose any leader (test `a_call_deposes_no_leader`);
+//! - during the leader's lease only the successor that it has named gets a vote (`leader_transfer`);
+//! - the message is consistent with the committed log: earlier positions have no later leader, and later positions no
+//!   earlier one. openraft treats a commit from a later term as later whatever its index, and panics when applying from
+//!   there (test `a_false_leader_does_not_stop_raft`). The commit position is read just before openraft gets the
+//!   message, with no other message or snapshot in between (test
+//!   `what_comes_before_a_snapshot_is_installed_is_compared_with_it`). Only this server's own commits as leader can
+//!   intervene.
 //!
-//! Whoever breaks a rule as leader, which no honest leader does, is suspected (`failure_detector`).
+//! A leader that breaks a rule which no honest leader breaks is suspected (`failure_detector`).
 //!
-//! Not here, but in the ledger: whether sequences are consecutive. Two honest leaders may stamp one sequence, and what
-//! an entry follows is known only when all before it are applied. An entry that breaks this gets into the log, and changes nothing.
+//! Whether sequence numbers are consecutive is checked by the ledger, not here. Two honest leaders may use the same
+//! number, and an entry's predecessor is known only when all earlier entries are applied. An entry that breaks this
+//! rule is stored but has no effect.
 //!
 //! # Relies on
 //!
-//! `from` is who the connection proved the sender to be.
+//! `from` is the sender that the connection authenticated.
 
 use fairpost_proto::entry;
 use fairpost_proto::ids::{Span, Timestamp};
@@ -94,9 +93,13 @@ pub enum Violation {
     NotConsecutive { expected: u64, found: u64 },
     #[error("entry {found} conflicts with the log that is committed here up to entry {committed}")]
     Rewrites { committed: String, found: String },
-    #[error("entry {index} is out of term order: it is from {found}, follows {last}, and its leader is at {leader}")]
+    #[error(
+        "entry {index} is out of term order: it is from {found}, follows {last}, and its leader is at {leader}"
+    )]
     WrongTerm { index: u64, found: String, last: String, leader: String },
-    #[error("node {node} is rejected as leader of term {term}: {found} members have suspected it of being faulty")]
+    #[error(
+        "node {node} is rejected as leader of term {term}: {found} members have suspected it of being faulty"
+    )]
     Suspected { node: u64, term: u64, found: usize },
     #[error("node {node} made no progress as leader, and gets no vote for {left_millis} ms")]
     Dropped { node: u64, left_millis: u128 },
@@ -282,8 +285,8 @@ pub(super) mod tests {
     use bytes::Bytes;
     use openraft::{CommittedLeaderId, EntryPayload};
 
-    use super::super::vote_grants::tests::key;
     use super::super::types::{Entry, Proposal, SnapshotMeta, StoredMembership};
+    use super::super::vote_grants::tests::key;
     use super::*;
 
     fn log_id(term: u64, index: u64) -> LogId {
@@ -331,7 +334,8 @@ pub(super) mod tests {
         let (latest, found) = (3 + AHEAD, u64::MAX);
         assert_eq!(higher(found), Err(Violation::FarAhead { latest, found }));
         let asked = ElectionRequest { vote: Vote::new(3, 2), last_log_id: None };
-        let voted = |term| ElectionResponse { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
+        let voted =
+            |term| ElectionResponse { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
         assert_eq!(check_elected(&asked, &voted(4)), Ok(()));
         assert_eq!(check_elected(&asked, &voted(found)), Err(Violation::FarAhead { latest, found }));
         assert_eq!(check_ahead(MAX_NUMBER, MAX_NUMBER), Ok(()));
@@ -384,8 +388,11 @@ pub(super) mod tests {
         let refused = Err(Violation::NotTheSender { expected: 2, found: 1 });
         assert_eq!(check_append(1, &append(None, &[])), refused);
         assert_eq!(check_vote(1, &ElectionRequest { vote: Vote::new(4, 2), last_log_id: None }), refused);
-        let install =
-            InstallRequest { vote: Vote::new_committed(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
+        let install = InstallRequest {
+            vote: Vote::new_committed(3, 2),
+            meta: SnapshotMeta::default(),
+            shown: Bytes::new(),
+        };
         assert_eq!(check_install(1, &install), refused);
     }
 
@@ -395,7 +402,8 @@ pub(super) mod tests {
         assert_eq!(check_append(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
         let elected = ElectionRequest { vote: Vote::new_committed(3, 2), last_log_id: None };
         assert_eq!(check_vote(2, &elected), Err(Violation::AlreadyElected { term: 3, found: 2 }));
-        let unelected = InstallRequest { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
+        let unelected =
+            InstallRequest { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
         assert_eq!(check_install(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
     }
 
@@ -419,7 +427,8 @@ pub(super) mod tests {
         assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
         let term = AppendRequest { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
         assert_eq!(check_append(2, &term), refused("the term", u64::MAX));
-        let elect = |term, index| ElectionRequest { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
+        let elect =
+            |term, index| ElectionRequest { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
         assert_eq!(check_vote(2, &elect(u64::MAX, 1)), refused("the term", u64::MAX));
         assert_eq!(check_vote(2, &elect(3, u64::MAX)), refused(entry, u64::MAX));
         assert_eq!(check_vote(2, &elect(MAX_NUMBER, MAX_NUMBER)), Ok(()));
@@ -434,7 +443,8 @@ pub(super) mod tests {
         assert_eq!(check_install(2, &install), refused("the membership entry", u64::MAX));
         let asked = elect(3, 1);
         for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
-            let voted = ElectionResponse { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
+            let voted =
+                ElectionResponse { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
             assert_eq!(check_elected(&asked, &voted), refused("the voter's last entry", u64::MAX));
         }
     }

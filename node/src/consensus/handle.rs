@@ -1,4 +1,4 @@
-//! What the rest of the node does with Raft.
+//! The interface through which the rest of the server uses Raft.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -19,19 +19,19 @@ use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
 use super::clocks::{Clocks, UnfitToLead};
 use super::codec::{self, Encode};
-use super::failure_detector::FailureDetector;
 use super::equivocation::EquivocationCallback;
-use super::vote_grants::VoteGrants;
+use super::failure_detector::FailureDetector;
 use super::guard::Violation;
+use super::leader_transfer::{TransferTransport, Transfers};
 use super::log_store::{self, LogStore};
 use super::machine::{SnapshotAccepted, Snapshots};
 use super::message::{self, MessageHeader};
 use super::metrics;
-use super::network::{PeerErrors, OutgoingSnapshots};
+use super::network::{OutgoingSnapshots, PeerErrors};
 use super::node::Options;
 use super::snapshot;
-use super::leader_transfer::{TransferTransport, Transfers};
 use super::types::{Leader, LogId, Member, Proposal, TypeConfig, Vote};
+use super::vote_grants::VoteGrants;
 
 /// Why Raft did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,26 +1,27 @@
-//! A planned change of leader: the leader names its successor, which is elected at once.
+//! Leadership transfer: the leader names a successor, which is elected immediately.
 //!
 //! # Specification
 //!
-//! openraft has no way to hand the lead over, and its followers give nobody a vote as long as they hear the leader. So a leader that is to
-//! make room would have to fall silent, and cost as much as one that died. Instead:
+//! openraft has no leadership transfer, and its followers grant no vote while they hear the leader. Stepping down would
+//! cost as much as a crash. Instead:
 //!
-//! 1. It stamps nothing more, and waits until a member has all that it has, and all of that is applied.
-//! 2. It signs a [`Transfer`](fairpost_proto::transfer) for that member and its own term, and offers it the lead. The member takes it only if
-//!    it may stand for election and lacks nothing: then it calls one at once. Else the next one is asked.
-//! 3. The member shows the transfer with its calls. Whoever follows the leader that signed it lets go of that leader, this one included, and
-//!    votes by the rules for any other call.
+//! 1. The leader stops proposing, and waits until a member has its whole log and all of it is applied.
+//! 2. It signs a [`Transfer`](fairpost_proto::transfer) for that member and the current term. The member accepts only
+//!    if it is eligible and up to date, and then starts an election. Otherwise the next member is asked.
+//! 3. The member attaches the transfer to its vote requests. The signer and its followers waive the lease, and vote by
+//!    the usual rules.
 //!
-//! Requests that came meanwhile wait at the members that took them, and go to the new leader. Where nobody takes the lead the old one falls
-//! silent after all, and another is elected; so it is where too many others are of an earlier version, which does not know transfers.
+//! Requests that arrive meanwhile wait on the members that received them, and go to the new leader. If nobody accepts,
+//! or too many members run a version without transfers, the old leader goes silent and another is elected.
 //!
 //! # Guarantees
 //!
-//! - A transfer is good for one election: it names the leader's term and the successor, both signed, and counts for nobody who follows
-//!   another leader or is in another term (test `a_transfer_names_one_successor_and_term`).
-//! - So a leader that lies can end its own term, which it can by falling silent, and a successor that lies can call one election. That `f` of them
-//!   pass the lead round, so that none has it for long enough to be suspected, is not to be: whoever passed it on is named again only when each
-//!   of the others would have been suspected ([`Passed`]; test `liars_do_not_pass_the_lead_round`).
+//! - A transfer is valid for one election: the term and successor are signed, and members with another leader or term
+//!   ignore it (test `a_transfer_names_one_successor_and_term`).
+//! - So a Byzantine leader can only end its own term, as it could by going silent, and a Byzantine successor can start
+//!   one election. `f` of them cannot evade suspicion by passing leadership around: a member that transferred it can be
+//!   named again only after the time in which each of the others would have been suspected ([`Passed`]; test
+//!   `liars_do_not_pass_the_lead_round`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +36,6 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::codec::Reader;
-use super::vote_grants;
 use super::guard;
 use super::handle::{Handle, Refusal};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
@@ -43,6 +43,7 @@ use super::snapshot::SnapshotData;
 use super::step_down::UnappliedTail;
 use super::transport;
 use super::types::{Member, Vote};
+use super::vote_grants;
 
 /// Why no other member has taken the lead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -183,7 +184,9 @@ impl Handle {
                 info!(leader = self.inner().grants.name(leader), "leadership transferred");
                 Ok(leader)
             }
-            _ if declined.is_empty() => Err(TransferDeclined::By("no other member is available to become leader".into())),
+            _ if declined.is_empty() => {
+                Err(TransferDeclined::By("no other member is available to become leader".into()))
+            }
             _ => Err(TransferDeclined::By(declined.join("; "))),
         }
     }
@@ -228,7 +231,9 @@ impl Handle {
         let mut leader = self.watch_leader();
         let other = leader.wait_for(|leader| leader.as_ref().is_some_and(|leader| leader.id != self.id()));
         match timeout(lease, other).await {
-            Ok(Ok(leader)) => leader.as_ref().map(|leader| leader.id).ok_or_else(|| "there is no leader".into()),
+            Ok(Ok(leader)) => {
+                leader.as_ref().map(|leader| leader.id).ok_or_else(|| "there is no leader".into())
+            }
             _ => Err("it was not elected in time".into()),
         }
     }
@@ -271,7 +276,11 @@ impl Handle {
             && !transfer.is_empty()
             && request.last_log_id >= self.last_log_id()
             && inner.grants.check_transfer(leader.node_id, leader.term, candidate.node_id, transfer).is_ok()
-            && inner.transfers.0.passed.lock().may_follow(candidate.node_id, self.progress_timeout(), Instant::now())
+            && inner.transfers.0.passed.lock().may_follow(
+                candidate.node_id,
+                self.progress_timeout(),
+                Instant::now(),
+            )
     }
 
     /// Has Raft follow the leader of `held` no more, which has named the candidate of this vote: within its lease Raft would vote for nobody.

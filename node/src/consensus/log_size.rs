@@ -1,9 +1,9 @@
-//! How much log there is, by size and age: pure, so that what is purged can be told without reading the log.
+//! Tracks the size and age of the log, so that the purge point can be found without reading it. Pure.
 //!
 //! # Guarantees
 //!
-//! What is kept has at least [`LogRetention::bytes`], or all that is younger than [`LogRetention::time`], whichever is less; it exceeds
-//! that by no more than a [`GRAINS`]th and one entry ([`LogSize::surplus`]; tests here).
+//! The retained log covers at least [`LogRetention::bytes`], or everything younger than [`LogRetention::time`],
+//! whichever is less. It exceeds that by at most one [`GRAINS`]th plus one entry ([`LogSize::surplus`]; tests here).
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -2,35 +2,40 @@
 //!
 //! # Specification
 //!
-//! The database `log` has three columns. `append_entries`: the index, 64 bits big-endian, to {milliseconds since 1970
-//! at which this node appended the entry, 64 bits big-endian; the entry}. `meta`: `vote`, `committed`,
-//! `purged`, `vote_grants`: what shows that this node was elected, and, while a lost ledger is awaited, `lost`: the last entry that this node had. Where the log came about
-//! anew after another was lost there is `forgotten`. Where it was cut or purged beyond its end, as for a snapshot, `had` is the last entry before
-//! that. Entries and values are laid out as in [`codec`](super::codec).
+//! The database `log` has three columns. `entries` maps the index (64 bits, big-endian) to the time at which this
+//! server appended the entry (Unix milliseconds, 64 bits, big-endian), followed by the entry. `meta` has these keys:
 //!
-//! In an era that members have begun ([`reset`](super::reset_numbering)) `meta` has its start, as `reset`; and, until the node starts again for it, as `next era`.
+//! | key | value |
+//! |---|---|
+//! | `vote`, `committed`, `purged` | Raft's state |
+//! | `grants` | the proof that this server was elected |
+//! | `lost` | while a lost ledger is being restored: the last entry that this server had |
+//! | `forgotten` | present if this log replaced one that was lost |
+//! | `had` | the last entry before the log was truncated or purged beyond its end, as for a snapshot |
+//! | `era` | the start of the current era, after a log reset ([`reset_numbering`](super::reset_numbering)) |
+//! | `next era` | the start of the next era, until the server restarts for it |
+//! | `back` | the plan for truncating a fork ([`crate::recovery::fork`]) |
 //!
-//! A node that goes back to an earlier entry ([`crate::recovery::fork`]) has its plan in `meta`, as `back`, and moves what it cuts off to the
-//! column `truncation`.
+//! Entries truncated from a fork move to the column `cut`. Entries and values are encoded as in
+//! [`codec`](super::codec).
 //!
-//! The time at which this node first saw an entry is written with it, because after a restart nobody could
-//! tell it any more; the witness asks for it ([`LogStore::first_seen`]).
+//! An entry's arrival time is stored because the witness needs it after a restart ([`LogStore::first_seen`]).
 //!
 //! # Relies on
 //!
-//! One [`store::Writer`](crate::store::Writer) for the database, which keeps the order of writes.
+//! A single [`store::Writer`](crate::store::Writer) for the database, which preserves the order of writes.
 //!
 //! # Guarantees
 //!
-//! - An entry or vote that was acknowledged is on disk (`append` and `save_vote` ask for
-//!   [`Durability::Synced`]; test `what_was_acknowledged_survives_a_kill`).
-//! - Each write is synced before the next one: after a power cut only the last record can be torn, and nobody was told that it was saved
+//! - An acknowledged entry or vote is on disk (`append` and `save_vote` use [`Durability::Synced`]; test
+//!   `what_was_acknowledged_survives_a_kill`).
+//! - Each write is synced before the next, so a power cut can tear only the last record, which was never acknowledged
 //!   ([`crate::store`]; test `all_that_is_written_is_synced`).
-//! - The log has no hole, and an entry that cannot be read as what was written is an error, which stops the
-//!   node ([`LogStore::entries`]; test `a_damaged_or_missing_entry_is_an_error`).
+//! - The log has no gaps, and a damaged entry is an error that stops the server ([`LogStore::entries`]; test
+//!   `a_damaged_or_missing_entry_is_an_error`).
 
-mod truncation;
 mod reset;
+mod truncation;
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
@@ -47,10 +52,10 @@ use tracing::warn;
 
 pub(super) use self::truncation::contradict;
 use super::codec::{self, Encode, Reader};
-use super::log_size::{LogSize, LogRetention};
-use super::vote_grants::TermGrants;
+use super::log_size::{LogRetention, LogSize};
 use super::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote};
-use crate::store::{self, Column, Database, Durability, Handle, WriteOps, Order};
+use super::vote_grants::TermGrants;
+use crate::store::{self, Column, Database, Durability, Handle, Order, WriteOps};
 
 const ENTRIES: Column = Column::unfiltered("entries");
 /// Heads of entries that were cut off, by index and digest.
@@ -167,7 +172,8 @@ impl LogStore {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    /// This log is new, and the node had another, which is lost: as [`Self::mark_rolled_back`], and it stays so, synced, when there is a vote here
+    /// This log is new, and the node had another, which is lost: as [`Self::mark_rolled_back`], and it stays so,
+    /// synced, when there is a vote here
     /// again.
     ///
     /// # Errors
@@ -185,9 +191,7 @@ impl LogStore {
     /// confirmed. From now on the node gives no vote and does not stand; it may follow. Whoever knows it keeps it.
     pub fn mark_rolled_back(&self) {
         if self.set_back.send_if_modified(|set_back| !std::mem::replace(set_back, true)) {
-            warn!(
-                "this server's Raft log was rolled back or lost: it neither votes nor runs in elections"
-            );
+            warn!("this server's Raft log was rolled back or lost: it neither votes nor runs in elections");
         }
     }
 

@@ -1,5 +1,4 @@
-//! The seam between the log and the machine that it drives: the ledger knows this file, and no other of this
-//! room.
+//! The interface between Raft and its state machine. It is the only part of this module that the ledger uses.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -148,7 +147,11 @@ pub trait Snapshots: Send + Sync + 'static {
 
     /// Verifies a snapshot that claims to have come as far as `applied`, and lays it ready beside the state, which it
     /// does not touch.
-    fn stage(&self, applied: AppliedPosition, records: Records) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, Error>>;
+    fn stage(
+        &self,
+        applied: AppliedPosition,
+        records: Records,
+    ) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, Error>>;
 }
 
 /// The replicated machine that the log drives.

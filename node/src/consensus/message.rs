@@ -1,21 +1,22 @@
-//! Raft's messages as bytes.
+//! The wire format of Raft's messages.
 //!
 //! # Specification
 //!
-//! Each begins with the version, 8 bits, and goes on in the terms of `codec`:
+//! Each begins with an 8-bit version, and continues in the notation of `codec`:
 //!
 //! | message | layout |
 //! |---|---|
 //! | append | vote; (log id before the entries)?; (log id committed)?; count 32; that many {length 32, entry} |
-//! | append's answer | kind 8: 0 stored, 1 stored up to (log id)?, 2 the entry before is another, 3 vote: a higher one |
+//! | append response | kind 8: 0 stored, 1 stored up to (log id)?, 2 conflict, 3 followed by a higher vote |
 //! | vote, pre-vote | vote; (last log id)? |
-//! | their answers | vote; granted 8; (last log id)? |
-//! | snapshot, first chunk | vote; (last log id)?; stored membership; name of the snapshot, text; length 32, what is shown |
-//! | snapshot's answer | vote |
+//! | their responses | vote; granted 8; (last log id)? |
+//! | snapshot, first chunk | vote; (last log id)?; stored membership; name of the snapshot, text; length 32, attachment
+//! |
+//! | snapshot response | vote |
 //!
-//! Appends, votes, pre-votes and their answers travel behind their sender's clock, milliseconds since 1970, 64 bits, and what the
-//! sender shows, behind its length, 32 bits: with an append the [grants](write_grants) of its election, with a vote
-//! that is given the grant for it, with a call that was refused and is made again the grants so far, else nothing.
+//! Appends, votes, pre-votes and their responses are prefixed with the sender's clock (Unix milliseconds, 64 bits) and
+//! an attachment with a 32-bit length. The attachment of an append is the leader's [grants](write_grants); of a granted
+//! vote, its grant; of a retried vote request, the grants so far. Otherwise it is empty.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use fairpost_proto::ids::Timestamp;
@@ -24,9 +25,9 @@ use openraft::raft::{
 };
 
 use super::codec::{Encode, Error, Reader, put_text};
-pub use super::vote_grants::write_list as write_grants;
 use super::types::SnapshotMeta;
 pub use super::types::{Entry, LogId, Membership, TypeConfig, Vote};
+pub use super::vote_grants::write_list as write_grants;
 pub use openraft::{CommittedLeaderId, EntryPayload};
 
 const VERSION: u8 = 1;
@@ -307,7 +308,8 @@ mod tests {
 
     #[test]
     fn what_stands_in_front_is_found_again() {
-        let front = MessageHeader { time: Timestamp::from_millis(7).unwrap(), shown: Bytes::from_static(b"grants") };
+        let front =
+            MessageHeader { time: Timestamp::from_millis(7).unwrap(), shown: Bytes::from_static(b"grants") };
         let message = Bytes::from_static(b"message");
         let whole = front.before(&message).unwrap();
         assert_eq!(MessageHeader::split(whole.clone()), Ok((front, message)));

@@ -1,6 +1,6 @@
-//! What this room counts and measures.
+//! Raft's metrics.
 //!
-//! Who leads and how far the log is are sampled ([`Handle::sample`]); the rest is counted where it happens.
+//! Leadership and log positions are sampled ([`Handle::sample`]); the rest is counted where it happens.
 
 use std::time::Duration;
 
@@ -157,7 +157,10 @@ pub fn describe() {
     );
     describe_counter!("fairpost_snapshots_refused_total", "Snapshots from other members that were refused.");
     counter!("fairpost_snapshots_refused_total").absolute(0);
-    describe_counter!("fairpost_suspicions_total", "Signed complaints that a leader is faulty, by author and suspect.");
+    describe_counter!(
+        "fairpost_suspicions_total",
+        "Signed complaints that a leader is faulty, by author and suspect."
+    );
     describe_counter!(
         "fairpost_leaders_replaced_total",
         "Leaders that this server stopped following because more than f members suspected them of being faulty."

@@ -1,9 +1,9 @@
-//! openraft's network over any [`Transport`].
+//! openraft's network layer over any [`Transport`].
 //!
-//! openraft gives up a message that was not answered within a heartbeat, and sends it again from its first byte; and as long as a member is sent a
-//! snapshot or many entries, it hears of no leader otherwise. On a slow network a member that was away would never come back so, and
-//! go on calling elections. So what is under way stays so, and an answer to it is an answer to the same message when it is sent again; and
-//! meanwhile the member gets heartbeats beside it.
+//! openraft abandons a message that is not answered within a heartbeat interval, and resends it from the start. It also
+//! sends no heartbeats to a member that is receiving a snapshot or many entries. On a slow network that member would
+//! never catch up, and would keep starting elections. So a message stays in flight, its response is used for the
+//! identical retry, and separate heartbeats are sent meanwhile.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -28,16 +28,19 @@ use tokio::time::timeout;
 
 use super::clocks::Clocks;
 use super::codec::{self, Encode};
-use super::follower_acks::FollowerAcks;
 use super::failure_detector::FailureDetector;
-use super::vote_grants::VoteGrants;
+use super::follower_acks::FollowerAcks;
 use super::guard::{self, Violation};
-use super::message::{self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, InstallRequest, InstallResponse};
+use super::leader_transfer::{TransferTransport, Transfers};
+use super::message::{
+    self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse,
+    MessageHeader,
+};
 use super::metrics;
 use super::snapshot::{self, SnapshotData};
-use super::leader_transfer::{TransferTransport, Transfers};
 use super::transport::{Error, Transport};
 use super::types::{LogId, Member, TypeConfig, Vote};
+use super::vote_grants::VoteGrants;
 
 /// The largest chunk of a snapshot.
 pub const CHUNK_BYTES: usize = 1 << 20;
@@ -148,7 +151,12 @@ impl Drop for Sent {
 
 impl<T> Network<T> {
     /// Over this transport; a member that gives no answer is left alone for `pause`.
-    pub(super) const fn new(transport: T, pause: Duration, sending: OutgoingSnapshots, known: PeerState) -> Self {
+    pub(super) const fn new(
+        transport: T,
+        pause: Duration,
+        sending: OutgoingSnapshots,
+        known: PeerState,
+    ) -> Self {
         Self { transport, pause, sending, known }
     }
 }
@@ -323,7 +331,11 @@ impl<T> Connection<T> {
 }
 
 impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
-    async fn append_entries(&mut self, request: AppendRequest, _: RPCOption) -> Result<AppendResponse, Failure> {
+    async fn append_entries(
+        &mut self,
+        request: AppendRequest,
+        _: RPCOption,
+    ) -> Result<AppendResponse, Failure> {
         // The log was purged between openraft's choice of entries and its reading them: it must choose again.
         if let Some(first) = request.entries.first()
             && first.log_id.index != request.prev_log_id.map_or(0, |before| before.index.saturating_add(1))
@@ -352,7 +364,8 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         confirmed.check_term(vote).map_err(|violation| broken(&violation))?;
         match (&answer, request.prev_log_id) {
             (AppendResponse::HigherVote(vote), _) => {
-                answer = AppendResponse::HigherVote(self.later(vote).map_err(|violation| broken(&violation))?);
+                answer =
+                    AppendResponse::HigherVote(self.later(vote).map_err(|violation| broken(&violation))?);
             }
             (AppendResponse::Success, before) => confirmed.add(self.to, vote, last.or(before)),
             (AppendResponse::PartialSuccess(last), _) => confirmed.add(self.to, vote, *last),
@@ -376,8 +389,9 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let mut answer = call(message).await;
         if let Err(Error::Refused(_)) = answer {
             // Perhaps only because it is not this node's turn there: then others' grants help.
-            let borne_out =
-                timeout(VOTE, grants.corroborated_grants(term)).await.map_err(|late| Unreachable::new(&late))?;
+            let borne_out = timeout(VOTE, grants.corroborated_grants(term))
+                .await
+                .map_err(|late| Unreachable::new(&late))?;
             let borne_out = borne_out.map_err(|violation| broken(&violation))?;
             let message = self.write(&request, transfers.shown(term, borne_out))?;
             asked = Instant::now();
@@ -410,7 +424,8 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let head = message::encode(&InstallRequest { vote, meta: snapshot.meta, shown });
         let head = head.map_err(|error| NetworkError::new(&error))?;
         let SnapshotData::Made(source) = *snapshot.snapshot else {
-            let foreign = Error::Refused("only a snapshot of this server's own state machine can be sent".into());
+            let foreign =
+                Error::Refused("only a snapshot of this server's own state machine can be sent".into());
             return Err(NetworkError::new(&foreign).into());
         };
         let sending = self.network.sending.one();

@@ -10,18 +10,18 @@ use tracing::{error, info, warn};
 
 use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
-use super::clocks::{SkewPolicy, Clocks};
-use super::follower_acks::FollowerAcks;
+use super::clocks::{Clocks, SkewPolicy};
 use super::failure_detector::FailureDetector;
-use super::vote_grants::{Electorate, VoteGrants};
+use super::follower_acks::FollowerAcks;
 use super::handle::{self, Error, Handle};
+use super::leader_transfer::Transfers;
 use super::log_store::LogStore;
 use super::machine::{Machine, Snapshots};
-use super::network::{self, PeerErrors, Network, OutgoingSnapshots};
+use super::network::{self, Network, OutgoingSnapshots, PeerErrors};
 use super::state_machine::{self, StateMachine};
-use super::leader_transfer::Transfers;
 use super::transport::Transport;
 use super::types::LogId;
+use super::vote_grants::{Electorate, VoteGrants};
 use super::{elections, step_down};
 
 /// How this node takes part in Raft.
@@ -109,8 +109,10 @@ pub async fn start<M: Machine, T: Transport>(
     let lost = log.settle(applied).await.map_err(|error| fatal(error.to_string()))?;
     let sending = OutgoingSnapshots::default();
     let clocks = Clocks::new(log.clock(), options.agreement);
-    let doubts = FailureDetector::new(options.id, electorate.clone(), options.election_min, options.election_max);
-    let grants = VoteGrants::new(electorate.clone(), log.clone()).map_err(|error| fatal(error.to_string()))?;
+    let doubts =
+        FailureDetector::new(options.id, electorate.clone(), options.election_min, options.election_max);
+    let grants =
+        VoteGrants::new(electorate.clone(), log.clone()).map_err(|error| fatal(error.to_string()))?;
     let failures = PeerErrors::default();
     let known = network::PeerState {
         clocks: clocks.clone(),
@@ -132,7 +134,10 @@ pub async fn start<M: Machine, T: Transport>(
     tokio::spawn(handle::follow_leader(raft.server_metrics(), unheard.subscribe(), leaders));
     let (recovering, lost) = watch::channel(lost);
     if let Some(lost) = *recovering.borrow() {
-        warn!(entry = lost.index, "the ledger was lost and the Raft log is already purged: waiting for a snapshot");
+        warn!(
+            entry = lost.index,
+            "the ledger was lost and the Raft log is already purged: waiting for a snapshot"
+        );
     }
     let machine = machine as Arc<dyn Snapshots>;
     let backoff = Mutex::new(Backoff::new(options.election_min, options.election_max));

@@ -1,27 +1,26 @@
-//! Purging the log: what it holds no longer than it is needed.
+//! Log compaction: purges entries that are no longer needed.
 //!
-//! openraft would purge all that a snapshot covers at once, and a member that is only a little behind would need the whole
-//! ledger.
+//! openraft would immediately purge everything that a snapshot covers, so a member that is only slightly behind would
+//! need the whole ledger.
 //!
 //! # Specification
 //!
-//! The log is purged when it has more bytes than it keeps, or entries older than it keeps ([`LogRetention`](super::LogRetention)); but
-//! never beyond
+//! The log is purged when it exceeds its size or age limit ([`LogRetention`](super::LogRetention)), but never beyond
 //!
-//! - what was applied, and is synced in the machine: a snapshot stands for it;
-//! - what somebody on this node still needs of it ([`LogReaders`]);
-//! - a snapshot that is being sent: its receiver goes on from the entry behind it;
-//! - what comes behind a snapshot that has arrived, until its receiver lacks nothing that would go, or gets no further for a while (`STILL`):
-//!   else it would need another (`what_comes_while_a_snapshot_is_sent_stays_until_its_receiver_has_it`).
+//! - what the state machine has applied and synced;
+//! - what another component of this server still needs ([`LogReaders`]);
+//! - a snapshot that is being sent, because its receiver continues from the next entry;
+//! - a delivered snapshot, until its receiver has caught up or stalls (`STILL`); otherwise it would need another
+//!   (`what_comes_while_a_snapshot_is_sent_stays_until_its_receiver_has_it`).
 //!
-//! But a receiver that is slower than the log grows, or pretends to be, does not fill the disk: beyond several times what is kept (`HELD`)
-//! there is only as much log as was taken.
+//! A receiver that is slower than the log grows, or pretends to be, cannot fill the disk: beyond a multiple of the
+//! limit (`HELD`), only as much extra log is kept as it has received.
 //!
 //! A follower that is further behind gets a snapshot.
 //!
 //! # Guarantees
 //!
-//! The space of purged entries is given back ([`LogStore`](super::LogStore)'s `purge`).
+//! The disk space of purged entries is reclaimed ([`LogStore`](super::LogStore)'s `purge`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,12 +1,14 @@
-//! Eras in Raft's numbers.
+//! Encodes the era, which counts log resets, in Raft's terms and indexes.
 //!
 //! # Specification
 //!
-//! In an era after the first, terms and indexes have its number above their lower 36 bits. So no entry, vote or grant of one era is one of another,
-//! Raft's order of numbers is that of eras, and whoever is still in an earlier one is outvoted.
+//! After the first era, the era's number occupies the bits above the lower 36 of every term and index. So entries,
+//! votes and grants of different eras never collide, Raft's ordering follows the eras, and a member still in an earlier
+//! era is outvoted.
 //!
-//! All members begin with an empty log behind a position that no leader has written. There are two of them: the later one is for those who have the
-//! entry at which the era begins. So these alone are elected, and send the others a snapshot.
+//! All members start with an empty log after a position that no leader has written. There are two such positions, and
+//! the later one is for members that have the entry at which the era begins. So only they can be elected, and they send
+//! the others a snapshot.
 
 use std::collections::BTreeMap;
 

@@ -1,24 +1,25 @@
-//! The sequencer: on the leader, turns queued commands into one signed entry after the other.
+//! The sequencer: on the leader, batches queued commands into signed entries.
 //!
 //! # Specification
 //!
-//! Commands wait while an entry is in flight, and what has come meanwhile goes out as the next one: one sync, one
-//! round trip, one vote per node for the whole batch. Where it is more than fits, turns go round among the members that handed it in (`fair_queue`). Each entry gets the sequence after the ledger's last, the digest of
-//! its head, and this node's clock (never before the last entry's time), and is signed by this node's identity key.
+//! Commands queue while an entry is in flight, and then go out together in the next: one sync, one round trip and one
+//! vote per server for the whole batch. If they do not all fit, the submitting members are served fairly
+//! (`fair_queue`). Each entry gets the next sequence number, the digest of the previous header and the local time
+//! (never earlier than the previous entry's), and is signed with this server's identity key.
 //!
-//! After an entry of several commands, so under load, the next one waits until that one is certified as well, at most
-//! as long as it took to order, and then half as long again (and at most 100 ms): what each entry costs on all nodes,
-//! whatever its size, is then spread over more commands. A command that comes alone never waits.
+//! After an entry with several commands, which indicates load, the next one also waits for its quorum certificate, at
+//! most as long as the commit took, and then half as long again (at most 100 ms). This spreads the fixed cost of an
+//! entry over more commands. A lone command never waits.
 //!
 //! # Guarantees
 //!
-//! One entry is in flight at a time, so that what it is stamped with is what it follows. If another leader's entry comes
-//! in between after all, the ledger finds it void, on every node alike, and the commands are handed in again.
+//! Only one entry is in flight at a time, so it follows the header that it names. If another leader's entry gets in
+//! between, the ledger ignores it on every server, and its commands are resubmitted.
 //!
-//! Never two entries for one term and sequence, which would convict this node (`Stamps`; test
-//! `no_place_is_stamped_twice`): of an entry of which it is not known whether it will be applied, the place stays taken for the
-//! rest of the term; and after a start nothing is stamped before all that this node had in its log is applied, or gone. So nothing
-//! is stamped either that would not get into the ledger: no commands at all, or too many bytes of them.
+//! The sequencer never signs two entries for one term and sequence number, which would be equivocation (`Stamps`; test
+//! `no_place_is_stamped_twice`). If an entry's fate is unknown, its number stays reserved for the rest of the term.
+//! After a start, nothing is signed until the existing log is applied or truncated. For the same reason it signs no
+//! entry that the ledger would reject for being empty or too large.
 
 mod fair_queue;
 
@@ -26,6 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
+pub use fair_queue::QueuePermit;
+use fair_queue::{FairQueue, MemberQuotas, QueuedCall};
 use fairpost_api::v1::{CommandResult, ForwardResponse};
 use fairpost_proto::chain;
 use fairpost_proto::cose::Signed;
@@ -36,8 +39,6 @@ use prost::Message as _;
 use tokio::sync::{Mutex, MutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, debug_span};
-pub use fair_queue::QueuePermit;
-use fair_queue::{QueuedCall, MemberQuotas, FairQueue};
 
 use super::{Handle as Raft, metrics};
 use crate::host::clock;
@@ -52,7 +53,8 @@ const HEAD_BYTES: usize = 4096;
 /// Why commands were not ordered here.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    #[error("this server is not the leader; {}", leader.map_or("no leader is known".to_owned(), |leader| format!("member {leader} is")))]
+    #[error("this server is not the leader; {}", leader.map_or("no \
+        leader is known".to_owned(), |leader| format!("member {leader} is")))]
     NotLeader { leader: Option<u16> },
     #[error("the commands total {found} bytes; the limit for one entry is {expected}")]
     TooLarge { expected: usize, found: usize },
@@ -258,7 +260,11 @@ impl Handle {
     }
 
     /// Has the commands ordered and decided that this room was taken for; gives what became of each.
-    pub async fn order_in(&self, room: QueuePermit, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
+    pub async fn order_in(
+        &self,
+        room: QueuePermit,
+        commands: Vec<Command>,
+    ) -> Result<Vec<CommandResult>, Error> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }

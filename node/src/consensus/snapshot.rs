@@ -1,21 +1,21 @@
-//! A snapshot in transit: the machine's records behind one checksum, never as a whole in memory.
+//! The snapshot stream: the state machine's records and one checksum, never all in memory.
 //!
-//! Records of the ledger never change once they are written, so a snapshot is only a position. A file that is made from time to
-//! time would double the disk, and be old when it is needed.
+//! Ledger records are immutable, so a snapshot is just a position. A periodic snapshot file would double the disk
+//! usage, and be stale when needed.
 //!
 //! # Specification
 //!
-//! A snapshot is its records, each {1 in 8 bits, length 32, bytes}, and an end {0 in 8 bits, number of
-//! records 64, SHA-256 of all bytes before the digest}. It travels in chunks of at most [`CHUNK_BYTES`], which are cut
-//! without regard to records.
+//! A snapshot consists of records, each {1 in 8 bits, length 32, bytes}, and a trailer {0 in 8 bits, number of records
+//! 64, SHA-256 of all bytes before the digest}. It travels in chunks of at most [`CHUNK_BYTES`], regardless of record
+//! boundaries.
 //!
-//! A snapshot here is *logical*: it says up to where the state goes ([`SnapshotSource`]), and its records are read when it is
-//! sent. The checksum finds damage, not lies: what the records say is verified by the machine that takes them in.
+//! A snapshot is *logical*: it names the position of the state ([`SnapshotSource`]), and its records are read while it
+//! is sent. The checksum detects corruption, not forgery: the receiving state machine verifies the content.
 //!
 //! # Guarantees
 //!
-//! - Neither side holds more than a few records and chunks ([`chunks`], [`Unpacker`]).
-//! - The end is told only after the whole has been checked ([`Unpacker::next`]; test
+//! - Neither side buffers more than a few records and chunks ([`chunks`], [`Unpacker`]).
+//! - The end is reported only after the checksum has been verified ([`Unpacker::next`]; test
 //!   `a_damaged_snapshot_has_no_end`).
 
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Snapshots that come in: verified beside Raft, which hears of them only once they lie ready.
+//! Receives snapshots. They are verified outside Raft, which sees them only when they are ready to install.
 
 use std::cmp::Ordering;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ use super::handle::{Handle, Refusal, in_turn};
 use super::machine::{self, RecordSender, Records, StagedSnapshot};
 use super::message::{self, InstallRequest, InstallResponse};
 use super::network::{self, CHUNK_BYTES};
-use super::snapshot::{SnapshotItem, SnapshotData, Unpacker};
+use super::snapshot::{SnapshotData, SnapshotItem, Unpacker};
 use super::types::{LogId, Member, SnapshotMeta, Vote};
 use super::{metrics, state_machine};
 

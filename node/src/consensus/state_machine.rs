@@ -8,7 +8,9 @@ use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
 
 use super::codec::{self, Encode};
-use super::machine::{self, AppliedPosition, CommittedEntry, Machine, Records, SnapshotSource, StagedSnapshot};
+use super::machine::{
+    self, AppliedPosition, CommittedEntry, Machine, Records, SnapshotSource, StagedSnapshot,
+};
 use super::snapshot::SnapshotData;
 use super::types::{
     Entry, LogId, Outcome, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig,

@@ -1,4 +1,4 @@
-//! What others may know of Raft on this node, without knowing openraft.
+//! This server's Raft status, in types that do not depend on openraft.
 
 use std::time::Duration;
 
@@ -107,10 +107,11 @@ impl Handle {
             && metrics.millis_since_quorum_ack.is_some_and(|heard| u128::from(heard) > most)
     }
 
-    /// The position at which another's log ends, or up to which a snapshot goes ([`Applied`]), to be compared with the log here; none if it is no
+    /// The position at which another's log ends, or up to which a snapshot goes ([`AppliedPosition`]), to be compared
+    /// with the log here; none if it is no
     /// position, or Raft has stopped.
     ///
-    /// [`Applied`]: super::machine::Applied
+    /// [`AppliedPosition`]: super::machine::AppliedPosition
     pub async fn locate(&self, position: impl Into<Bytes>) -> Option<Position> {
         let end = LogId::decode(position).ok()?;
         let (_, committed) = self.standing().await.ok()?;

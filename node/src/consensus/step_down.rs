@@ -1,8 +1,9 @@
-//! Has a leader whose clock is wrong, that too many suspect, that was rolled back, or that an operator wants to rest, make room for
-//! another.
+//! Makes a leader step down if its clock is wrong, too many members suspect it, it was rolled back, or an operator
+//! asks.
 //!
-//! One that is to rest hands the lead over ([`leader_transfer`](super::leader_transfer)). Where that fails, and for all other reasons, it sends no heartbeat: so
-//! it is replaced as one that died, and follows the next one as soon as it hears from it.
+//! On an operator's request it transfers leadership ([`leader_transfer`](super::leader_transfer)). If that fails, and
+//! in all other cases, it stops sending heartbeats. It is then replaced as if it had crashed, and follows the new
+//! leader.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

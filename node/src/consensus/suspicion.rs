@@ -1,29 +1,30 @@
-//! Who suspects which leader, and what follows from it.
+//! Suspicions: signed complaints about a leader, and their consequences.
 //!
 //! # Specification
 //!
-//! A member whose command does not come about in time suspects the leader of that term, by its signature
-//! ([`fairpost_proto::suspicion`]), and members pass on what they have. What this node does about them:
+//! A member whose command is not committed in time signs a suspicion of that term's leader
+//! ([`fairpost_proto::suspicion`]), and members gossip the suspicions that they have. This server reacts as follows:
 //!
-//! - Once `f + 1` members suspect the leader of a term, so at least one honest one does, it takes nothing from that
-//!   leader in that term any more. Raft then elects another, when the leader's lease has lapsed. A leader that hears of it
-//!   makes room by itself.
-//! - A member that calls an election for a later term, or asks who would vote for it then, says, too, that it hears no leader: for this node,
-//!   while the call is fresh, that counts like a suspicion. So a leader that keeps just some of its followers can't bind these by its
-//!   heartbeats. Who calls no more hears it again: then this node takes its messages as well. (Where no member may be compromised, calls do not count: there the lease alone decides.)
-//! - Of each author the suspicion of the latest term counts, and nothing of a member that is convicted of misconduct, which is
-//!   followed no more either.
-//! - A leader that was dropped by signed suspicions gets no vote for a while, longer each time. Calls ban nobody: slow
-//!   servers make them too. At most `f` members are banned at a time, those dropped last. Bans are suspended when no
-//!   leader was followed for longer than any election timeout: the banned one may be the only one with the whole log.
-//! - With each leader that was dropped lately, commands have twice the time, up to [`MOST_ELECTIONS`] times: a
-//!   cluster that is slow is not faster with another leader.
+//! - Once `f + 1` members, and so an honest one, suspect a leader, it rejects that leader's messages for the rest of
+//!   the term. Raft elects another when the lease expires. A leader that learns of this steps down.
+//! - A vote or pre-vote request for a later term implies that its sender hears no leader, and counts as a suspicion
+//!   while it is recent. So a leader that serves only some followers cannot retain them with heartbeats. When the
+//!   requests stop, this server accepts the leader again. (If `f` is 0, requests do not count, and only the lease
+//!   matters.)
+//! - Only each author's suspicion for the latest term counts. A member proven to be Byzantine is ignored, and never
+//!   followed.
+//! - A leader deposed by signed suspicions is banned from elections for a time that grows with each ban. Vote requests
+//!   ban nobody, because slow servers send them too. Only the `f` most recently deposed members are banned. Bans are
+//!   suspended when there has been no leader for longer than any election timeout, since the banned member may be the
+//!   only one with the whole log.
+//! - Each recently deposed leader doubles the progress timeout, up to [`MOST_ELECTIONS`] times: changing leaders does
+//!   not speed up a slow cluster.
 //!
 //! # Guarantees
 //!
-//! - `f` members alone have no leader dropped, whatever they sign and call (test `f_liars_drop_nobody`).
-//! - Somebody may lead at all times (test `somebody_may_always_lead`).
-//! - What is kept is bounded by the number of members.
+//! - `f` members alone cannot depose a leader, whatever they send (test `f_liars_drop_nobody`).
+//! - Some member is always eligible (test `somebody_may_always_lead`).
+//! - Memory is bounded by the number of members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -188,7 +189,9 @@ impl Suspicions {
         let mut banned: Vec<_> = self.bans.iter().filter(|(_, ban)| now < ban.until).collect();
         banned.sort_by_key(|(member, ban)| (std::cmp::Reverse(ban.since), **member));
         let ban = banned.into_iter().take(self.faulty).find(|(member, _)| **member == candidate);
-        ban.map_or(Ok(()), |(_, ban)| Err(BanReason::Dropped { left: ban.until.saturating_duration_since(now) }))
+        ban.map_or(Ok(()), |(_, ban)| {
+            Err(BanReason::Dropped { left: ban.until.saturating_duration_since(now) })
+        })
     }
 
     /// How many leaders were dropped in all.
@@ -322,7 +325,9 @@ mod tests {
         let mut bans = Vec::new();
         for term in 1..=7 {
             dropped(&mut known, 1, term, now);
-            let Err(BanReason::Dropped { left }) = known.check_candidate(1, now) else { panic!("it may lead") };
+            let Err(BanReason::Dropped { left }) = known.check_candidate(1, now) else {
+                panic!("it may lead")
+            };
             bans.push(left / ELECTION.as_secs() as u32);
             now += left;
             assert_eq!(known.check_candidate(1, now), Ok(()), "not for ever");
@@ -330,7 +335,11 @@ mod tests {
         assert_eq!(bans.iter().map(Duration::as_secs).collect::<Vec<_>>(), [20, 40, 80, 160, 320, 320, 320]);
         now += ELECTION * QUIET;
         dropped(&mut known, 1, 8, now);
-        assert_eq!(known.check_candidate(1, now), Err(BanReason::Dropped { left: ELECTION * BAN }), "long ago");
+        assert_eq!(
+            known.check_candidate(1, now),
+            Err(BanReason::Dropped { left: ELECTION * BAN }),
+            "long ago"
+        );
     }
 
     #[test]

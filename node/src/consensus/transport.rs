@@ -1,4 +1,4 @@
-//! The seam between Raft and the network: bytes to a member, and bytes back.
+//! The interface between Raft and the network: request and response as bytes.
 
 use std::future::Future;
 

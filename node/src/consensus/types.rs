@@ -1,4 +1,4 @@
-//! The types that this node has openraft work with.
+//! This server's type configuration for openraft.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,28 +1,27 @@
-//! Who may lead: a leader shows the signed grants of a majority, or nobody follows it.
+//! Signed election votes (grants): a leader must present those of a majority, or nobody follows it.
 //!
-//! Grants go with every message, because a leader can't know after a restart of either side who has seen them.
+//! Grants accompany every message, because after a restart of either side a leader cannot know who has seen them.
 //!
 //! # Specification
 //!
-//! Whoever grants an election's vote signs a [`Grant`], once Raft has its vote on disk. The candidate checks it before
-//! Raft counts the vote, keeps it, and sends all it has for its term with everything that it sends as leader. A follower
-//! takes nothing from a leader that does not show a majority's; what it has checked once it remembers.
+//! A voter signs a [`Grant`] once Raft has its vote on disk. The candidate verifies it before Raft counts the vote,
+//! stores it, and as leader attaches all grants of its term to every message. A follower rejects a leader without a
+//! majority's grants, and caches successful checks.
 //!
 //! # Relies on
 //!
-//! - Raft goes from vote to vote upwards, never back, and has its vote on disk before it answers.
-//! - What was written to the log's database before a synced write is on disk after it: so a leader that was restarted has
-//!   its grants.
+//! - Raft's vote never decreases, and is on disk before Raft responds.
+//! - A synced write also persists earlier writes to the log's database, so a restarted leader has its grants.
 //!
 //! # Guarantees
 //!
-//! - A leader that passes [`VoteGrants::check`] was voted for by a majority in this term, and so by an honest member that had
-//!   voted for no later leader by then (test `a_leader_shows_a_majority_or_nobody_follows`).
-//! - The members that a log or a snapshot names are the view's, whatever a leader proposes ([`VoteGrants::check_members`];
-//!   test `a_leader_does_not_choose_its_members`).
-//! - A leader keeps the grants of its term, whatever comes late of an earlier one, and has all of them on disk (tests
+//! - A leader that passes [`VoteGrants::check`] was elected by a majority in this term, and so by an honest member that
+//!   had not voted for a later leader (test `a_leader_shows_a_majority_or_nobody_follows`).
+//! - The membership in a log or snapshot is the view's, whatever a leader proposes ([`VoteGrants::check_members`]; test
+//!   `a_leader_does_not_choose_its_members`).
+//! - Late grants of an earlier term do not displace those of the current one, and all are on disk (tests
 //!   `a_late_grant_of_an_earlier_term_costs_a_leader_nothing`, `grants_that_come_at_once_are_all_on_disk`).
-//! - What stands in a leader's term as an entry of the ledger's, it has signed ([`VoteGrants::check_heads`]; test
+//! - Every ledger entry is signed by the leader of its term ([`VoteGrants::check_heads`]; test
 //!   `a_leader_that_breaks_a_rule_as_only_a_liar_does_is_suspected_and_replaced`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -422,7 +421,7 @@ pub(super) mod tests {
     use super::super::tests::mocks::{fixed_clock, member, open};
     use super::*;
     use crate::consensus::LogRetention;
-    use crate::store::{self, Database, Durability, WriteOps, Sink, Store, Writer};
+    use crate::store::{self, Database, Durability, Sink, Store, WriteOps, Writer};
 
     /// A node's identity key.
     pub(in crate::consensus) fn key(id: u64) -> SigningKey {

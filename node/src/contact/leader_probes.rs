@@ -1,27 +1,26 @@
-//! Trials: whether the leader brings about what it is given.
+//! Leader probes: checks that the leader commits what it is sent.
 //!
 //! # Specification
 //!
-//! A leader may send heartbeats and order nothing, or nothing of some clients, or say what is not so. Whoever leads is
-//! measured by what comes about: a command that holds is to be certified here within the
-//! [patience](consensus::Handle::progress_timeout), or to be refused for a reason that this node finds itself (`settles`).
+//! A leader may send heartbeats but commit nothing, censor some clients, or give false answers. So it is judged by its
+//! progress: within the [progress timeout](consensus::Handle::progress_timeout), a valid command must get its quorum
+//! certificate, or be rejected for a reason that this server can confirm (`settles`).
 //!
-//! - That time runs only while this process does, and only for the oldest pending command ([`super::progress_timers`]).
-//! - When half of that time has passed for a command of its own, the contact begins a trial, and asks the other members for one:
-//!   suspicions of `f + 1` are needed, and each suspects on its own evidence only.
-//! - In a trial a member checks the command, hands it to the leader again and again, and when its patience is over suspects the
-//!   leader, if that has been the same for all that time, and does not send it a snapshot that it lacks
-//!   ([`suspect`](consensus::Handle::suspect)).
-//! - A trial ends with the certificate or the reason, or after `LONGEST` times the patience. A client that went away
-//!   does not end it.
-//! - A member has `EACH` trials under way for each that asks, and for an exchange and verdict one of its own and one that others asked
-//!   for.
+//! - The timer runs only while this process does, and only for the oldest pending command ([`super::progress_timers`]).
+//! - After half of the timeout, the server that received the command starts a probe and asks the other members to do so
+//!   too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
+//! - During a probe a member validates the command and keeps resubmitting it. At the timeout it suspects the leader,
+//!   unless the leader has changed or is sending it a snapshot that it needs ([`suspect`](consensus::Handle::suspect)).
+//! - A probe ends with the certificate or the confirmed rejection, or after `LONGEST` timeouts. It continues if the
+//!   client disconnects.
+//! - A member runs at most `EACH` probes per requester, and per exchange and verdict one of its own and one requested
+//!   by others.
 //!
 //! # Guarantees
 //!
-//! A leader that does nothing is suspected by all, whichever of them was asked (e2e test
-//! `a_leader_that_does_nothing_is_replaced`). Who asks for a trial brings about no more than that: a command that does not hold is
-//! not tried, and what the leader orders, or rightly refuses, is no evidence against it (test
+//! All members suspect a leader that does nothing, whichever of them received the request (e2e test
+//! `a_leader_that_does_nothing_is_replaced`). Requesting a probe achieves nothing else: invalid commands are not
+//! probed, and a commit or a justified rejection does not count against the leader (test
 //! `a_leaders_word_ends_a_trial_only_where_this_node_sees_the_same`).
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What becomes of parties' requests, and how fast.
+//! Metrics of the outcomes and latency of parties' requests.
 
 use std::time::Duration;
 
@@ -9,7 +9,10 @@ use metrics::{Counter, counter, describe_counter, describe_gauge, describe_histo
 const STAGES: [&str; 4] = ["admit", "order", "finish", "whole"];
 
 pub(crate) fn describe() {
-    describe_counter!("fairpost_verdicts_total", "Verdicts that this server has returned to clients, by verdict.");
+    describe_counter!(
+        "fairpost_verdicts_total",
+        "Verdicts that this server has returned to clients, by verdict."
+    );
     Verdict::ALL.into_iter().for_each(|verdict| verdicts(verdict).absolute(0));
     describe_gauge!(
         "fairpost_shares_missing",

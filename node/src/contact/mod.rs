@@ -1,10 +1,13 @@
-//! The contact: takes a party's request through the cluster, whichever node it came to.
+//! The request coordinator. The server that a client contacts drives its request through the cluster.
 //!
 //! # Specification
 //!
-//! admit (check all that persons signed) → order (by the leader, here or elsewhere, again until it is in the ledger) →
-//! finish (wait for the certificate, collect shares, combine). A verdict that stands already goes straight to the end.
-//! Every step may be done again, so a request may be asked again after any failure, here or at another node.
+//! 1. **Admit:** verify everything that the parties signed.
+//! 2. **Order:** submit the command to the leader, and retry until it is in the ledger.
+//! 3. **Finish:** wait for the quorum certificate, collect signature shares, and combine them into the token.
+//!
+//! An exchange that already has a verdict goes straight to the last step. Every step is idempotent, so a client may
+//! retry after any failure, on any server.
 
 pub mod leader_probes;
 pub(crate) mod metrics;
@@ -244,7 +247,9 @@ impl RequestCoordinator {
                 return Ok(());
             }
             if self.ledger.tenure().rejects(&demand.nro) {
-                return Err(error::unavailable("a reconfiguration is moving this exchange to the new members: retry"));
+                return Err(error::unavailable(
+                    "a reconfiguration is moving this exchange to the new members: retry",
+                ));
             }
             let result = match self.submit_command(&command).await {
                 Ok(result) => result,
@@ -320,7 +325,8 @@ impl RequestCoordinator {
             let frozen = self.ledger.tenure().reached(|stage| matches!(stage, HandoverStage::Frozen));
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, since) => token,
-                () = frozen => return Err(error::unavailable("a reconfiguration has moved this exchange to the next epoch: retry")),
+                () = frozen => return Err(error::unavailable("a reconfiguration has moved this exchange to the next \
+                    epoch: retry")),
             };
             match token {
                 Ok((exchange, token)) => {

@@ -1,4 +1,4 @@
-//! Waiting for what comes in a moment where all is well, and perhaps after days.
+//! Polling with backoff, for events that normally happen at once but may take days.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -1,10 +1,12 @@
-//! A member in a change: once it has signed the next view, it brings the change to its end, whoever has led it so far.
+//! Completes a reconfiguration once this member has signed the next view, even if the operator who started it is gone.
 //!
 //! # Specification
 //!
-//! 1. A server that has signed asks the other members for the same, until it knows the next epoch ([`ChangeDriver::finish`]). What a quorum says alike is that epoch.
-//! 2. A server that knows the next epoch tells the others and that epoch's servers, until each has heard it: one may be away for long.
-//! 3. After a start it goes on with either ([`ChangeDriver::resume`]).
+//! 1. A server that has signed collects the other members' signatures until a quorum agrees on the next epoch
+//!    ([`ChangeDriver::finish`]).
+//! 2. A server that knows the next epoch announces it to the old and new members until each has acknowledged it, since
+//!    one may be down for a long time.
+//! 3. After a restart it resumes either step ([`ChangeDriver::resume`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +27,14 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tracing::{debug, info};
 
-use super::sign_next_view::{self, Caller, NextViewSigner, ViewShare};
-use super::handover::EpochHandover;
 use super::epoch_files::{self, ConfirmedView};
+use super::handover::EpochHandover;
 use super::next_epoch::{self, NextEpoch};
+use super::sign_next_view::{self, Caller, NextViewSigner, ViewShare};
 use super::view_signatures::{self, ViewSignature};
 use crate::host::clock;
 use crate::host::shutdown::halted;
-use crate::ledger::{ClaimedExchanges, EpochEnd, HandoverStage, EpochOwnership};
+use crate::ledger::{ClaimedExchanges, EpochEnd, EpochOwnership, HandoverStage};
 use crate::members;
 use crate::members::calls::connect;
 
@@ -134,7 +136,9 @@ impl ChangeDriver {
                     }
                 }
                 Ok(None) => debug!("too few servers have signed the same new configuration"),
-                Err(error) => debug!(%error, "the servers' signatures do not yet yield a valid new configuration"),
+                Err(error) => {
+                    debug!(%error, "the servers' signatures do not yet yield a valid new configuration")
+                }
             }
             tokio::select! {
                 () = halted(&mut stop) => return,
@@ -158,7 +162,10 @@ impl ChangeDriver {
                 return Ok(given);
             }
             own.ending.end(
-                &EndEpochRequest { from_millis: sign_next_view::next_start(now, skew).millis(), ..given.asked },
+                &EndEpochRequest {
+                    from_millis: sign_next_view::next_start(now, skew).millis(),
+                    ..given.asked
+                },
                 Caller::Member,
                 now,
             )
@@ -173,7 +180,8 @@ impl ChangeDriver {
         said.push((self.index, own));
         let trust = Arc::clone(&self.ending.trust);
         let agreed = spawn_blocking(move || {
-            let words = said.iter().filter_map(|(index, said)| ViewSignature::read(trust.view(), *index, said).ok());
+            let words =
+                said.iter().filter_map(|(index, said)| ViewSignature::read(trust.view(), *index, said).ok());
             view_signatures::agreed(&trust, &words.collect::<Vec<_>>())
         });
         Ok(agreed.await??)
@@ -254,7 +262,11 @@ impl ChangeDriver {
 }
 
 /// Tells the tenure when its epoch ends: by the view that this server has `signed`, and by the one that is agreed.
-pub fn end_epoch(tenure: &EpochOwnership, signed: Option<&epoch_files::SignedNextView>, next: Option<&ConfirmedView>) {
+pub fn end_epoch(
+    tenure: &EpochOwnership,
+    signed: Option<&epoch_files::SignedNextView>,
+    next: Option<&ConfirmedView>,
+) {
     if let Some(signed) = signed {
         tenure.end(EpochEnd { with: signed.from, is_agreed: false });
     }

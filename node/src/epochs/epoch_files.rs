@@ -1,4 +1,4 @@
-//! What a server knows of the epochs beside its own, in its data folder.
+//! The files in the data directory that describe the previous and the next epoch.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -190,7 +190,8 @@ impl Files {
 
     /// Keeps, synced, what this server claims.
     pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<ClaimedExchanges, Error> {
-        let written = public_file::write_with(&self.claims, |file| ClaimedExchanges::write(file, since, exchanges));
+        let written =
+            public_file::write_with(&self.claims, |file| ClaimedExchanges::write(file, since, exchanges));
         written
             .and_then(|()| ClaimedExchanges::open(&self.claims))
             .map_err(|source| Error::Io { path: self.claims.clone(), source })

@@ -1,12 +1,13 @@
-//! A server of the next epoch fetches the claims of the members before, and so learns which of their exchanges are its own.
+//! A new member fetches the previous members' claims, to learn which of their exchanges it now decides.
 //!
 //! # Relies on
 //!
-//! TLS that is pinned to each member's identity. Claims are not signed: each server asks for itself, and votes by what it was told.
+//! TLS pinned to each member's identity. Claims are not signed: each server fetches them itself, and votes accordingly.
 //!
 //! # Guarantees
 //!
-//! No member has this server keep much more than an honest one claims (test `one_member_alone_fills_no_disk`).
+//! A Byzantine member cannot make this server store much more than an honest one claims (test
+//! `one_member_alone_fills_no_disk`).
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -27,9 +28,9 @@ use tonic::Status;
 use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
-use super::epoch_files::Files;
-use super::change_driver::timed;
 use super::backoff::Backoff;
+use super::change_driver::timed;
+use super::epoch_files::Files;
 use crate::keys::secret_file::sync_names;
 use crate::ledger::{ClaimedExchanges, EpochOwnership};
 use crate::members::calls::connect;
@@ -76,17 +77,26 @@ impl ClaimFetcher<'_> {
             // A member that stays gives them at its next address once the old epoch has retired.
             let stays = self.own.member_by_key(member.key_id()).map(|(_, member)| member);
             let servers = std::iter::once(member).chain(stays);
-            let servers: Vec<_> = servers.filter_map(|server| connect(server, self.credentials).ok()).collect();
+            let servers: Vec<_> =
+                servers.filter_map(|server| connect(server, self.credentials).ok()).collect();
             let pauses = Backoff::new();
             for server in servers.iter().cycle() {
                 match self.fetch(place, EpochsClient::new(server.clone()), sizes).await {
                     Ok(claims) => {
                         self.tenure.hear(place, claims);
-                        return info!(member = member.name, "fetched the list of exchanges that a member of the previous epoch claims");
+                        return info!(
+                            member = member.name,
+                            "fetched the list of exchanges that a member of the \
+                            previous epoch claims"
+                        );
                     }
-                    Err(Error::NotGiven(status)) => debug!(member = member.name, %status, "failed to fetch a previous member's list of claimed exchanges"),
+                    Err(Error::NotGiven(status)) => {
+                        debug!(member = member.name, %status, "failed to fetch a previous \
+                        member's list of claimed exchanges")
+                    }
                     Err(Error::NotKept(error)) => {
-                        warn!(member = member.name, %error, "failed to store a previous member's list of claimed exchanges");
+                        warn!(member = member.name, %error, "failed to store a previous member's list of \
+                            claimed exchanges");
                         sleep(REST).await;
                     }
                 }
@@ -115,7 +125,8 @@ impl ClaimFetcher<'_> {
             return Err(error);
         }
         let kept = spawn_blocking(move || {
-            let claims = ClaimedExchanges::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
+            let claims =
+                ClaimedExchanges::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
             std::fs::rename(&partial, &path)?;
             sync_names(&path).map(|()| claims)
         });
@@ -127,11 +138,7 @@ impl ClaimFetcher<'_> {
         for offset in (0..size).step_by(PIECE as usize) {
             let (_, piece) = self.ask(server, offset).await?;
             if piece.len() as u64 != PIECE.min(size - offset) {
-                return Err(io::Error::new(
-                    ErrorKind::InvalidData,
-                    "a chunk has the wrong size",
-                )
-                .into());
+                return Err(io::Error::new(ErrorKind::InvalidData, "a chunk has the wrong size").into());
             }
             file.write_all(&piece).await?;
         }

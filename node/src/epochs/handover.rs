@@ -1,12 +1,12 @@
-//! A server's part at both ends of its epoch: it takes over from the one before, and hands over to the next.
+//! The handover at both ends of an epoch: from the previous epoch, and to the next.
 //!
-//! From level 4 on it lets what is in flight finish for a moment, freezes, and erases its share ([`super::state_transfer`]).
-//! Below that it hands over by claims (`by_claims`).
+//! From level 4 on, the server briefly drains what is in flight, freezes, and erases its key share
+//! ([`super::state_transfer`]). Lower levels use claims (`by_claims`).
 //!
 //! # Guarantees
 //!
 //! - No exchange gets two verdicts (e2e test `no_mail_is_decided_on_both_sides`).
-//! - The next epoch needs no old server for what was open (e2e test `open_mails_outlive_the_old_servers`).
+//! - The next epoch needs no old server for open exchanges (e2e test `open_mails_outlive_the_old_servers`).
 
 mod by_claims;
 
@@ -26,10 +26,10 @@ use tokio::time::timeout;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::state_transfer::{StateExporter, StateImporter};
+use super::backoff::{self, Backoff, persist};
 use super::epoch_files::{self, ConfirmedView, Files};
 use super::revocations;
-use super::backoff::{self, Backoff, persist};
+use super::state_transfer::{StateExporter, StateImporter};
 use crate::consensus::{self, sequencer};
 use crate::history;
 use crate::host::shutdown::halted;
@@ -93,7 +93,8 @@ impl EpochHandover {
     pub fn new(options: Options) -> Self {
         let is_settled = Arc::new(options.files.is_settled().into());
         let Options { ledger, witness, history, inheritance, .. } = &options;
-        let closer = StateExporter::new(ledger.clone(), witness.clone(), history.clone(), inheritance.clone());
+        let closer =
+            StateExporter::new(ledger.clone(), witness.clone(), history.clone(), inheritance.clone());
         let is_frozen = watch::Sender::new(options.files.is_frozen());
         Self { own: Arc::new(options), is_settled, closer, is_frozen }
     }
@@ -123,7 +124,11 @@ impl EpochHandover {
 
     /// The same of the epoch before, unless its members are lost.
     pub fn last_deadline_before(&self) -> Option<Timestamp> {
-        self.own.begun.as_ref().filter(|begun| !begun.is_after_loss()).map(ConfirmedView::last_deadline_before)
+        self.own
+            .begun
+            .as_ref()
+            .filter(|begun| !begun.is_after_loss())
+            .map(ConfirmedView::last_deadline_before)
     }
 
     /// Whether nothing is to be expected from the epoch before: it is lost, was retired by hand, or its last
@@ -204,7 +209,8 @@ impl EpochHandover {
     async fn hand_on_revocations(&self) {
         let Options { index, trust, ledger, credentials, .. } = &*self.own;
         if let Some(own) = trust.view().members().get(usize::from(*index)) {
-            revocations::forward_revocations(ledger, self.next().await.view(), own.key_id(), credentials).await;
+            revocations::forward_revocations(ledger, self.next().await.view(), own.key_id(), credentials)
+                .await;
         }
     }
 

@@ -1,10 +1,11 @@
-//! A server of the next epoch, until that begins: it gets its new share from the old ones.
+//! A server of the next epoch, before that begins: it obtains its new key share by resharing.
 //!
 //! # Specification
 //!
-//! An operator keeps the log of the resharing, and shows it to all members again and again ([`JoiningServer::reshare`]). That needs no trust: what a member
-//! says depends on nothing but the log and what it keeps ([`fairpost_proto::ceremony::Resharing`]). Once the next view has its token, the server writes
-//! down how its epoch has begun, its share and the trust file, in this order, and forgets what it kept ([`JoiningServer::begin`]).
+//! An operator maintains the resharing's log, and repeatedly sends it to all members ([`JoiningServer::reshare`]). The
+//! operator need not be trusted: a member's messages depend only on the log and its own state
+//! ([`fairpost_proto::ceremony::Resharing`]). Once the next view is signed, the server writes the start of its epoch,
+//! its share and the trust file, in this order, and destroys the resharing's state ([`JoiningServer::begin`]).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,7 +29,9 @@ use crate::ceremony::{self, state_file};
 use crate::config::{Config, JoinFiles};
 use crate::host::clock;
 use crate::keys::secret_file::destroy;
-use crate::keys::{self, ShareAvailability, KeySource as _, Passphrase, ShareFile, public_file, read_passphrase};
+use crate::keys::{
+    self, KeySource as _, Passphrase, ShareAvailability, ShareFile, public_file, read_passphrase,
+};
 
 /// Why a server can't join.
 #[derive(Debug, thiserror::Error)]
@@ -92,12 +95,18 @@ impl JoinStage {
 ///
 /// If its change was not agreed to, or a file is not there.
 pub fn due(config: &Config) -> Result<JoinStage, Error> {
-    let Some(JoinFiles { change: own, trust: before, .. }) = &config.joins else { return Ok(JoinStage::Nothing) };
+    let Some(JoinFiles { change: own, trust: before, .. }) = &config.joins else {
+        return Ok(JoinStage::Nothing);
+    };
     let fetched = brought(config).with_file_name(FETCHED_TRUST);
     let before = if !own.exists() && fetched.exists() { &fetched } else { before };
     let path = [own.clone(), brought(config)].into_iter().find(|path| path.exists());
     let Some(path) = path else {
-        return if config.trust.exists() { Ok(JoinStage::Nothing) } else { read_trust(before).map(JoinStage::Change) };
+        return if config.trust.exists() {
+            Ok(JoinStage::Nothing)
+        } else {
+            read_trust(before).map(JoinStage::Change)
+        };
     };
     let wrong = |problem: String| Error::Change { path: path.clone(), problem };
     let bytes = std::fs::read(&path).map_err(|error| wrong(error.to_string()))?;
@@ -359,7 +368,9 @@ impl JoiningServer {
             )));
         }
         if !self.0.change.change().leads_to(&begun.trust) {
-            return Err(Error::Begun("the cluster has applied a different reconfiguration than this server's".into()));
+            return Err(Error::Begun(
+                "the cluster has applied a different reconfiguration than this server's".into(),
+            ));
         }
         let mut kept = self.0.kept.lock();
         let files = Files::new(&config.data);

@@ -1,11 +1,11 @@
-//! Where a member keeps its epochs.
+//! The directory layout of a member's epochs.
 //!
 //! # Specification
 //!
-//! The member's first epoch is where its configuration says. Each later one has a directory `epochs/N` with its share,
-//! its `data`, and a configuration that is derived from the first. From level 3 on that directory is in the member's
-//! data directory, and is removed when the epoch retires. Below level 3 it is in the data directory of the epoch
-//! before, where version 0.1.0-2 looks for it.
+//! The member's first epoch uses the configured paths. Each later one has a directory `epochs/N` with its key share,
+//! its `data`, and a configuration derived from the first. From level 3 on that directory is in the member's data
+//! directory, and is removed when the epoch retires. Below level 3 it is in the previous epoch's data directory, where
+//! version 0.1.0-2 expects it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

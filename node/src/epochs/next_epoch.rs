@@ -1,17 +1,18 @@
-//! Preparing the directory of the next epoch for a member that stays, so that its owner need do nothing for a change.
+//! Prepares the next epoch's directory for a continuing member, so that a reconfiguration needs no action from its
+//! owner.
 //!
 //! # Specification
 //!
-//! 1. An operator asks for the member's card for the next epoch ([`NextEpoch::card`]). From level 3 on it has the
-//!    member's first address. Below that it has another port, since version 0.1.0-2 runs a process for each epoch.
+//! 1. An operator requests the member's card for the next epoch ([`NextEpoch::card`]). From level 3 on it has the
+//!    member's original address. Below that it has another port, since version 0.1.0-2 runs one process per epoch.
 //! 2. An approved change with that card creates the epoch's [directory](super::layout) ([`NextEpoch::prepare`]).
-//! 3. The host hears of it, and starts an engine there ([`SharedEpochState::changed`]).
+//! 3. The host is notified, and starts an engine there ([`SharedEpochState::changed`]).
 //!
 //! # Guarantees
 //!
-//! - Nothing is created for a change that the operators have not approved, or that does not have this card (test
+//! - Nothing is created for a change that the operators have not approved, or that lacks this card (test
 //!   `an_approved_change_creates_the_next_directory`).
-//! - Once the next epoch has begun, its directory stays as it is ([`Error::Begun`]).
+//! - Once the next epoch has begun, its directory is never replaced ([`Error::Begun`]).
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
@@ -33,8 +34,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
-use super::joining::JoiningServer;
 use super::epoch_files::{self, Files};
+use super::joining::JoiningServer;
 use super::layout::{self, CONFIG, EPOCHS};
 use crate::config::{Config, JoinFiles};
 use crate::keys::public_file;
@@ -340,7 +341,8 @@ mod tests {
     use crate::testing::World;
 
     fn successor(world: &World, config: Config) -> NextEpoch {
-        let succession = Arc::new(SharedEpochState::new(config.clone(), Arc::new(world.identities[0].clone())));
+        let succession =
+            Arc::new(SharedEpochState::new(config.clone(), Arc::new(world.identities[0].clone())));
         NextEpoch { succession, config, trust: Arc::new(world.trust()) }
     }
 

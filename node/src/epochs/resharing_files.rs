@@ -1,7 +1,8 @@
-//! What a server keeps of the resharings in which it has taken part: a file for each change, until its epoch begins.
+//! The secret state of pending resharings: one file per reconfiguration, until an epoch begins.
 //!
-//! Several changes can be approved, and each of them can get as far as new shares. Which one counts shows only when the next view has its token. Until then
-//! none may be forgotten, and from then on none may be left: `q` shares of any of them are the cluster's key.
+//! Several reconfigurations can be approved, and each can get as far as new key shares. Which one wins is known only
+//! when the next view is signed. Until then all must be kept, and afterwards all must be destroyed: `q` shares from any
+//! of them yield the cluster's key.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! A member that stays hands its epoch's revocations on to its next server: the operator who led the change may be gone, or revoke later.
+//! A continuing member forwards its epoch's revocations to the next epoch, because the operator who ran the
+//! reconfiguration may be gone, or may revoke later.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use fairpost_proto::view::View;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::change_driver::timed;
 use super::backoff::{Backoff, persist};
+use super::change_driver::timed;
 use crate::ledger::Exchanges as _;
 use crate::members::calls::{connect, for_epoch};
 use crate::store::{self, Ledger};

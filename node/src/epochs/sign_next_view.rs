@@ -1,4 +1,4 @@
-//! How a server ends its epoch: it signs the next view, and says when that begins.
+//! Ends this server's epoch: it signs the next view and the time at which that begins.
 
 use std::sync::Arc;
 
@@ -200,7 +200,12 @@ impl NextViewSigner {
         Ok(false)
     }
 
-    fn choose(&self, request: &EndEpochRequest, caller: Caller, now: Timestamp) -> Result<SignedNextView, Error> {
+    fn choose(
+        &self,
+        request: &EndEpochRequest,
+        caller: Caller,
+        now: Timestamp,
+    ) -> Result<SignedNextView, Error> {
         let asked = SigningRequest::read(request)?;
         let change = asked.change.agreed(&self.trust)?;
         if self.files.is_cancelled(change.digest())? {
@@ -224,7 +229,8 @@ impl NextViewSigner {
             }
             return Err(error.into());
         }
-        warn!(epoch = successor.view.epoch(), from = %asked.from, "signing the new cluster configuration: its members will decide newer exchanges");
+        warn!(epoch = successor.view.epoch(), from = %asked.from, "signing the new cluster configuration: its members \
+            will decide newer exchanges");
         Ok(successor)
     }
 

@@ -1,4 +1,4 @@
-//! What the servers of an epoch say that ends, and what comes of it: the next view with its token, and when its epoch begins.
+//! The old members' signatures on the next view, and their combination into the signed view and its start time.
 
 use std::collections::BTreeMap;
 

@@ -124,8 +124,9 @@ impl EpochFetch<'_> {
     async fn put(&self, origin: Option<String>, entries: Vec<LoggedEntry>) -> Result<bool, Error> {
         self.history.check_room()?;
         let (store, view) = (self.store.clone(), self.view.clone());
-        let put =
-            move || store.put_entries(&view, origin.as_deref().map_or(AppendMode::No, AppendMode::From), entries);
+        let put = move || {
+            store.put_entries(&view, origin.as_deref().map_or(AppendMode::No, AppendMode::From), entries)
+        };
         Ok(background::spawn_for(self.offer.verdicts, put).await??)
     }
 

@@ -1,4 +1,5 @@
-//! Copying into the history store what this member has itself: the ledgers of its ended epochs, and archives of 0.1.0-2.
+//! Copies local data into the history store: the ledgers of this member's ended epochs, and archives of version
+//! 0.1.0-2.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,11 +11,11 @@ use fairpost_proto::view::View;
 use tracing::{error, info};
 
 use super::{Error, Handle, plan};
-use crate::epochs::handover::EpochHandover;
 use crate::epochs::epoch_files::Files;
+use crate::epochs::handover::EpochHandover;
 use crate::host::background;
 use crate::ledger::Block;
-use crate::store::{self, AppendMode, Archive, Completeness, StoredLeaf, Ledger, LoggedEntry};
+use crate::store::{self, AppendMode, Archive, Completeness, Ledger, LoggedEntry, StoredLeaf};
 use crate::witness::tally::Tally;
 use crate::witness::{self, token_replication};
 
@@ -144,7 +145,11 @@ impl Handle {
         if is_whole && (before.completeness != Completeness::Complete || !local.files.is_copied()) {
             store.finish(epoch, Completeness::Complete)?;
             local.files.put_copied()?;
-            info!(epoch, verdicts = store.state(epoch).verdicts, "archived the ended epoch in the history store");
+            info!(
+                epoch,
+                verdicts = store.state(epoch).verdicts,
+                "archived the ended epoch in the history store"
+            );
         }
         Ok(())
     }

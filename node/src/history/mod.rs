@@ -1,20 +1,20 @@
-//! Every member holds what all past epochs have decided, in its [history store](store::History).
+//! Replicates the verdicts of all past epochs to every member's [history store](store::History).
 //!
 //! # Specification
 //!
 //! | task | file |
 //! |---|---|
-//! | ask the other members what they hold, and learn the newest view | `peers` |
-//! | copy an epoch from this member's own ledger once it has handed over, or from an archive of 0.1.0-2 | `local` |
-//! | choose a member that holds more of an epoch than this one | `plan` |
-//! | fetch from it, and verify what comes | `fetch` |
-//! | run these, and drop statements after the retention period | `service` |
+//! | ask the other members which epochs they have, and learn the newest view | `peers` |
+//! | copy an epoch from this member's own ledger after the handover, or from an archive of 0.1.0-2 | `local` |
+//! | choose a member with a more complete copy of an epoch | `plan` |
+//! | fetch from it, and verify the data | `fetch` |
+//! | run these tasks, and delete signed statements after the retention period | `service` |
 //!
 //! # Guarantees
 //!
-//! - Nothing from another member is stored before it is verified (e2e test `a_byzantine_source_cannot_spoil_history`).
-//! - A member ends up with as many verdicts and proofs as any honest member that it reaches.
-//! - An epoch may retire only when a quorum of the current members holds it, and this member has copied its own
+//! - Data from another member is verified before it is stored (e2e test `a_byzantine_source_cannot_spoil_history`).
+//! - A member eventually has as many verdicts and proofs as any honest member that it can reach.
+//! - An epoch may retire only when a quorum of the current members has a copy, and this member has copied its own
 //!   ledger ([`Handle::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
 
 mod fetch;

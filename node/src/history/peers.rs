@@ -1,4 +1,4 @@
-//! Asking other members what they hold. Former members are asked only while they may have something to give.
+//! Asks other members which epochs they have. Former members are asked only while they may have missing data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who holds an epoch, and from whom to fetch it. Pure.
+//! Determines who has a copy of an epoch, and from whom to fetch it. Pure.
 
 use fairpost_api::v1::{Holding, HoldingState};
 use fairpost_proto::trust::Trust;

@@ -1,4 +1,4 @@
-//! The tasks that keep the history whole.
+//! The background tasks that keep the history complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -218,7 +218,10 @@ impl Handle {
                 })
             });
             if let Ok(Err(error)) = dropping.await {
-                self.warn_of(&error.into(), "failed to delete signed statements whose retention period has ended");
+                self.warn_of(
+                    &error.into(),
+                    "failed to delete signed statements whose retention period has ended",
+                );
             }
         }
     }

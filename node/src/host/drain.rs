@@ -1,9 +1,9 @@
-//! A node that is to be stopped, or stops: it takes no more requests of parties, and finishes those that it has.
+//! Draining: before a shutdown the server rejects new requests from parties, and finishes those in flight.
 
 use tokio::sync::watch;
 
-const DRAINED: &str =
-    "an operator drained it: it accepts no requests until `fairpostctl member drain --undo NAME`, or a restart";
+const DRAINED: &str = "an operator drained it: it accepts no requests until `fairpostctl member drain --undo NAME`, \
+    or a restart";
 const STOPPING: &str = "it is stopping";
 
 /// Whether this node is drained, and why. Clones are the same.

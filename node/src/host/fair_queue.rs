@@ -1,18 +1,18 @@
-//! Whose turn it is. Pure: no clock, no tasks.
+//! A two-level fair queue. Pure: no clock, no tasks.
 //!
 //! # Specification
 //!
-//! Tickets wait in *lanes*, one for each client, and lanes stand in *groups*, one for each place that clients come from.
-//! Turns go round among the groups that wait, and in a group among its lanes; in a lane who came first is first. Of
-//! those that work and those that wait there are bounds for a lane, for a group, and for all.
+//! Tickets wait in *lanes*, one per client. Lanes belong to *groups*, one per source of clients. Groups are served
+//! round-robin, as are the lanes of a group; each lane is FIFO. Active and waiting tickets are limited per lane, per
+//! group and in total.
 //!
 //! # Guarantees
 //!
-//! - A lane waits for at most one turn of every other lane of its group, and its group for one of every other group,
-//!   however long their queues are (test `a_flood_delays_nobody_else_by_more_than_a_turn`).
-//! - When a group is full, or all, whoever waits most gives way: the last ticket of the longest queue is pushed out for
-//!   a newcomer with a shorter one (test `the_longest_queue_gives_way`).
-//! - Nothing is kept of who neither waits nor works (test `nothing_is_kept_of_who_has_gone`).
+//! - A lane waits for at most one turn of every other lane in its group, and its group for one turn of every other
+//!   group, however long their queues are (test `a_flood_delays_nobody_else_by_more_than_a_turn`).
+//! - When a group or the whole queue is full, the last ticket of the longest queue is evicted for a newcomer with a
+//!   shorter one (test `the_longest_queue_gives_way`).
+//! - Idle clients use no memory (test `nothing_is_kept_of_who_has_gone`).
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
@@ -98,7 +98,12 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
     }
 
     /// Queues a ticket. Gives the one that was pushed out for it, if any, and what was full then.
-    pub(crate) fn enter(&mut self, from: G, who: W, ticket: u64) -> Result<Option<(u64, QueueFull)>, QueueFull> {
+    pub(crate) fn enter(
+        &mut self,
+        from: G,
+        who: W,
+        ticket: u64,
+    ) -> Result<Option<(u64, QueueFull)>, QueueFull> {
         let group = self.groups.get(&from);
         let lane = group.and_then(|group| group.lanes.get(&who));
         if lane.map_or(0, |lane| lane.waiting.len() + lane.working) >= self.bounds.lane.held {
@@ -109,7 +114,10 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
         let pushed = if group.map_or(0, Group::held) >= self.bounds.group.held {
             let longest = group.and_then(Group::longest);
             let longest = longest.filter(|other| group.map_or(0, |group| group.waiting_of(other)) > mine + 1);
-            Some((self.push_out(from, longest.ok_or(QueueFull::Group)?).ok_or(QueueFull::Group)?, QueueFull::Group))
+            Some((
+                self.push_out(from, longest.ok_or(QueueFull::Group)?).ok_or(QueueFull::Group)?,
+                QueueFull::Group,
+            ))
         } else if self.waiting + self.working >= self.bounds.all.held {
             let waits = |from: &G| self.groups.get(from).map_or(0, |group| group.waiting);
             let longest = self.round.iter().copied().max_by_key(waits);

@@ -1,4 +1,4 @@
-//! [`FairQueue`] for tasks: who takes a turn waits until it has it.
+//! An asynchronous semaphore that grants permits in the order of a [`FairQueue`].
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, spawn_blocking};
 
-use super::fair_queue::{QueueLimits, FairQueue, QueueFull};
+use super::fair_queue::{FairQueue, QueueFull, QueueLimits};
 
 type Answer = oneshot::Sender<Result<(), QueueFull>>;
 

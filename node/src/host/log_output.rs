@@ -1,10 +1,10 @@
-//! Where log lines go, and which: by a filter that can be changed while the node runs.
+//! Log output, with a filter that can be changed at run time.
 //!
 //! # Specification
 //!
-//! Lines go to standard error, as text or as JSON. The filter is the one that the node was started with until somebody sets another;
-//! after a restart it is that one again. As long as it lets nothing through below level info, no place in the program writes more than a few
-//! lines a minute (`BurstLimiter`): what is left out is counted in the next line, as `left_out`.
+//! Lines go to standard error, as text or JSON. A changed filter lasts until the next restart. Unless the filter
+//! enables a level below info, each call site is limited to a few lines a minute (`BurstLimiter`); the next line
+//! reports the number suppressed as `left_out`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

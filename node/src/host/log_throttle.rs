@@ -1,11 +1,12 @@
-//! How often a line of one kind is logged, whatever brings it about.
+//! Rate limits for log lines.
 //!
 //! # Guarantees
 //!
-//! - [`throttled!`]: of what another member can bring about, one line of a kind is written in [`PAUSE`], and the next says how many were
-//!   left out before it (test `one_line_a_minute_counts_the_others`). At level debug there are all.
-//! - [`BurstLimiter`]: no other place in the program writes more than [`BURST`] lines in [`PAUSE`] either. The last one says so, and the next how
-//!   many were left out (test `a_place_writes_so_many_lines_a_minute`).
+//! - [`throttled!`]: for events that another member can trigger, one line of each kind is written per [`PAUSE`], and
+//!   the next reports how many were suppressed (test `one_line_a_minute_counts_the_others`). At level debug none is
+//!   suppressed.
+//! - [`BurstLimiter`]: no other call site writes more than [`BURST`] lines per [`PAUSE`]. The last line says so, and
+//!   the next reports how many were suppressed (test `a_place_writes_so_many_lines_a_minute`).
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

@@ -1,6 +1,7 @@
 //! Timers that count only the time in which this process runs.
 //!
-//! A node that was frozen, or got no CPU, has not seen what others did meanwhile. That time is no evidence against them.
+//! A server that was paused, or got no CPU, has not seen what the others did meanwhile, so that time must not count
+//! against them.
 
 use std::time::Duration;
 

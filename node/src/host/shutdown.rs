@@ -1,4 +1,4 @@
-//! The end of a node's tasks: each waits for it beside its work.
+//! The shutdown signal that every task of the server waits for.
 
 use tokio::sync::watch;
 

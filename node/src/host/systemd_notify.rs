@@ -1,17 +1,21 @@
-//! What the service manager is told: that the node serves, how it is, that it lives, and that it stops.
+//! Notifies systemd of readiness, status and shutdown, and feeds its watchdog.
+//!
+//! The crate `sd-notify` is not used here: its send blocks while systemd's queue is full, and it does not support
+//! abstract socket names.
 //!
 //! # Specification
 //!
-//! The protocol of `sd_notify(3)`: each message is one datagram of lines `NAME=value`, sent to the socket that
-//! `NOTIFY_SOCKET` names; a leading `@` stands for Linux's abstract names. Where the manager wants signs of life, it says
-//! how often in `WATCHDOG_USEC`, and from whom in `WATCHDOG_PID`. Without the variables nothing is told to anybody.
+//! The protocol of `sd_notify(3)`: each message is one datagram of `NAME=value` lines, sent to `NOTIFY_SOCKET`; a
+//! leading `@` denotes a Linux abstract name. `WATCHDOG_USEC` gives the watchdog's interval, and `WATCHDOG_PID` the
+//! process that it watches. Without these variables nothing is sent.
 //!
 //! # Guarantees
 //!
-//! - Telling never waits and never fails. READY and the status are told again until the manager, which has much to read when a
-//!   machine starts, has taken them (test `what_was_not_taken_is_told_again`).
-//! - A status is one line, and is told only when it differs from the last (test `a_status_is_told_once`).
-//! - After [`SystemdNotifier::stopping`] only [`SystemdNotifier::failed`] says more: a late look at the health does not cover it up.
+//! - Notifying never blocks or fails. READY and the status are retried until systemd, which is busy during boot, has
+//!   received them (test `what_was_not_taken_is_told_again`).
+//! - A status is one line, and is sent only when it changes (test `a_status_is_told_once`).
+//! - After [`SystemdNotifier::stopping`], only [`SystemdNotifier::failed`] changes the status, so a late health check
+//!   cannot overwrite it.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;

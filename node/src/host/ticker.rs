@@ -1,6 +1,4 @@
-//! When this node's tasks look after things: all of them at the same moments, so that an idle node wakes up once for all.
-//!
-//! Tasks that look at moments of their own would wake an idle node many times a second.
+//! A shared ticker for periodic tasks. Aligning them wakes an idle server once per tick instead of many times a second.
 
 use std::sync::OnceLock;
 use std::time::Duration;

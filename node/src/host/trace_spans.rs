@@ -1,29 +1,30 @@
-//! Spans: what a request goes through on all nodes, for a collector that speaks OTLP.
+//! Distributed tracing: exports a request's spans from all servers to an OTLP collector.
 //!
 //! # Specification
 //!
-//! Nothing is made unless `telemetry.otlp` says where the collector is. Then of so many requests for a verdict one is traced:
+//! Tracing is off unless `telemetry.otlp` names a collector. Then a sample of the requests for a verdict is traced:
 //!
-//! | span | on | what it is |
+//! | span | on | covers |
 //! |---|---|---|
-//! | `submit` | the contact | all of it |
-//! | `admit` | the contact | what persons signed is checked, in turn |
+//! | `submit` | the contact | the whole request |
+//! | `admit` | the contact | queuing for and verifying the parties' signatures |
 //! | `order` | the contact | until the ledger has decided |
-//! | `forward` | the leader | a command that came from another member |
+//! | `forward` | the leader | a command from another member |
 //! | `entry` | the leader | until the command's entry is applied |
-//! | `votes` | the contact, and whoever gives a share | until it has the votes of a quorum |
+//! | `votes` | the contact, and each member that gives a share | until it has a quorum's votes |
 //! | `shares` | the contact | until the token is made |
-//! | `share` | whoever gives one | until it is given |
-//! | `token` | the contact | shares are combined, the token is verified |
+//! | `share` | each member that gives one | until it is given |
+//! | `token` | the contact | combining the shares and verifying the token |
 //!
-//! Between members the context goes along as `traceparent` (W3C Trace Context) in the metadata of calls. A call that carries several
-//! requests has one for each, [`MOST`] at most; what follows on the other side stands under the first.
+//! The context propagates between members as `traceparent` (W3C Trace Context) in call metadata. A batched call carries
+//! one per request, at most [`MOST`]; the callee's spans become children of the first.
 //!
 //! # Guarantees
 //!
-//! - Contexts are taken from members only: no party decides what is traced.
-//! - Spans hold an exchange's id, verdicts and counts, and nothing of persons or mails (test `spans_of_one_request_come_from_several_nodes`).
-//! - A collector that is slow or away loses spans, and delays nothing.
+//! - Contexts are accepted only from members, so clients cannot control what is traced.
+//! - Spans contain an exchange's ID, verdicts and counts, but no personal data or mail content (test
+//!   `spans_of_one_request_come_from_several_nodes`).
+//! - A slow or unreachable collector loses spans, and delays nothing.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What this process has used of its machine, and how much room is left there.
+//! This process's resource usage, and the free disk space.
 
 use std::path::Path;
 use std::time::Duration;
@@ -91,7 +91,17 @@ mod tests {
     fn a_disk_has_room_for_a_second_ledger_or_it_is_said() {
         let rooms = [(50, 50), (50, 33), (50, 32), (50, 9), (15, 9), (0, 50)]
             .map(|(gib, percent)| FreeSpaceLevel::of(gib << 30, percent));
-        assert_eq!(rooms, [FreeSpaceLevel::Enough, FreeSpaceLevel::Enough, FreeSpaceLevel::Tight, FreeSpaceLevel::Tight, FreeSpaceLevel::Little, FreeSpaceLevel::Gone]);
+        assert_eq!(
+            rooms,
+            [
+                FreeSpaceLevel::Enough,
+                FreeSpaceLevel::Enough,
+                FreeSpaceLevel::Tight,
+                FreeSpaceLevel::Tight,
+                FreeSpaceLevel::Little,
+                FreeSpaceLevel::Gone
+            ]
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Whether the databases are there with which a node's share has been in use.
+//! Refuses to start if a key share has been used, but its databases are missing.
 
 use super::{Error, KeySource};
 use crate::config::Config;

@@ -1,7 +1,7 @@
-//! A node's keys: its share of the cluster's key, passphrases, its TLS file.
+//! A server's keys: its share of the cluster's key, passphrases, and its TLS key.
 //!
-//! The first share is made in a key [`ceremony`](crate::ceremony); a resharing will be another source. Nothing else knows where a share came
-//! from: to all others it is a [`KeySource`].
+//! The first share comes from a key [`ceremony`](crate::ceremony), later ones from resharing. Other modules see only a
+//! [`KeySource`].
 
 mod missing_data;
 mod passphrase;

@@ -1,8 +1,8 @@
-//! Encryption of a secret in its file with a passphrase: age, with scrypt (<https://age-encryption.org/v1>).
+//! Encrypts a secret with a passphrase: age, with scrypt (<https://age-encryption.org/v1>).
 //!
 //! # Guarantees
 //!
-//! What somebody else has put into the file costs a bounded amount of memory and time to refuse ([`MAX_WORK`]).
+//! Rejecting a forged file costs a bounded amount of memory and time ([`MAX_WORK`]).
 
 use std::fmt;
 

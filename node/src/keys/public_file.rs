@@ -1,4 +1,4 @@
-//! Writing files that are no secret, and that must not be lost or cut short: trust files, transcripts, proposals.
+//! Atomic, durable writes of files that are not secret: trust files, transcripts and proposals.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};

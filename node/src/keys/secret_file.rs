@@ -1,11 +1,11 @@
-//! Files with secrets: read only if nobody but their owner may, replaced as a whole, and overwritten before their place is given back.
+//! Secret files: read only if private to their owner, replaced atomically, and overwritten before their space is freed.
 //!
 //! # Guarantees
 //!
-//! - What is replaced is overwritten. On file systems and disks that write elsewhere instead, copies can stay behind.
-//! - That never destroys what took its place: the names are on disk before, so that a power cut can't bring back what is overwritten
-//!   ([`destroy`]; `a_secret_is_overwritten_only_once_its_name_is_on_disk`).
-//! - Who reads one while it is replaced gets the old content or the new, and no zeros ([`read_secret`];
+//! - Replaced content is overwritten. Copy-on-write file systems and SSDs may still retain copies.
+//! - Overwriting never destroys the current secret: the directory is synced first, so a power cut cannot bring back the
+//!   overwritten file ([`destroy`]; `a_secret_is_overwritten_only_once_its_name_is_on_disk`).
+//! - A concurrent reader gets the old content or the new, never zeros ([`read_secret`];
 //!   `a_secret_that_is_replaced_meanwhile_is_read_whole`).
 
 use std::ffi::OsString;

@@ -1,14 +1,15 @@
-//! A member's share and identity under a passphrase or the operators' keys, to be kept away from its server.
+//! An offline backup of a member's key share and identity key, encrypted with a passphrase or the operators' keys.
 //!
 //! # Specification
 //!
-//! `share-copy` in fairpost.cddl. What is encrypted is the identity key and the share, 32 bytes each, as an age file for one passphrase, or an
-//! [`Escrow`].
+//! `share-copy` in fairpost.cddl. The identity key and the share, 32 bytes each, are encrypted as an age file for one
+//! passphrase, or as an [`Escrow`].
 //!
 //! # Guarantees
 //!
-//! What comes of a copy deals its share in a resharing, and signs nothing: nobody knows what the member has signed since
-//! ([`ShareFile::create_to_deal`](super::ShareFile::create_to_deal); test `a_share_from_a_copy_never_signs`).
+//! A restored share can take part in a resharing, but never signs, because what the member has signed since the backup
+//! is unknown ([`ShareFile::create_to_deal`](super::ShareFile::create_to_deal); test
+//! `a_share_from_a_copy_never_signs`).
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cbor::{self, Reader, Writer};
@@ -178,10 +179,12 @@ mod tests {
     #[test]
     fn a_copy_opens_for_its_own_epoch() {
         let (world, right) = (World::new(), Passphrase::new(b"right").unwrap());
-        let copy = ShareBackup::new(&world.view, &world.identities[1], &world.shares[1], Some(&right)).unwrap();
+        let copy =
+            ShareBackup::new(&world.view, &world.identities[1], &world.shares[1], Some(&right)).unwrap();
         let text = armor::encode(LABEL, &copy.to_bytes());
         let read = |text: &str| ShareBackup::parse(&armor::decode(LABEL, text).unwrap());
-        let (identity, share) = read(&text).unwrap().open(&world.view, BackupKey::Passphrase(&right)).unwrap();
+        let (identity, share) =
+            read(&text).unwrap().open(&world.view, BackupKey::Passphrase(&right)).unwrap();
         assert_eq!(identity.to_bytes(), world.identities[1].to_bytes());
         assert_eq!(*share.to_bytes(), *world.shares[1].to_bytes());
 

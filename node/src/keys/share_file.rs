@@ -1,19 +1,19 @@
-//! The file that a share lies in.
+//! The key share file.
 //!
-//! Only the share itself is encrypted. Cluster, epoch, member and witness store stay legible, because a node must know whether it
-//! has the right file before anybody types a passphrase.
+//! Only the share itself is encrypted. Cluster, epoch, member and witness store stay readable, so that the server can
+//! check that it has the right file before anybody enters a passphrase.
 //!
 //! # Guarantees
 //!
-//! - It is readable by its owner only, or it is not used ([`super::secret_file`]).
-//! - It is bound to one witness store before its first signature, and the binding is on disk before it is used. Whoever encrypts the share at
-//!   the same time leaves it bound (`a_share_that_is_bound_while_it_is_encrypted_is_both`).
-//! - Where it is encrypted, the file and the node's memory have it in clear only while it is open
-//!   (`a_share_is_encrypted_opened_and_forgotten`).
-//! - What is replaced is overwritten before its place is given back (`nothing_is_left_of_a_share_in_clear_once_it_is_encrypted`).
-//! - What a crash leaves beside it while it is written is destroyed when the node starts, and when the share is encrypted
-//!   ([`ShareFile::sweep`]; `what_a_crash_has_left_of_a_share_goes_when_it_is_encrypted`).
-//! - That never destroys the share itself: the file is whole (`what_a_crash_has_left_beside_a_damaged_share_stays`).
+//! - It is used only if nobody but its owner can read it ([`super::secret_file`]).
+//! - It is durably bound to one witness store before its first signature. Encrypting it concurrently preserves the
+//!   binding (`a_share_that_is_bound_while_it_is_encrypted_is_both`).
+//! - An encrypted share exists in plaintext only while it is unlocked (`a_share_is_encrypted_opened_and_forgotten`).
+//! - Replaced content is overwritten before its space is freed
+//!   (`nothing_is_left_of_a_share_in_clear_once_it_is_encrypted`).
+//! - Temporary files left by a crash are destroyed at start-up, and when the share is encrypted ([`ShareFile::sweep`];
+//!   `what_a_crash_has_left_of_a_share_goes_when_it_is_encrypted`).
+//! - They are kept if the share file itself is damaged (`what_a_crash_has_left_beside_a_damaged_share_stays`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use zeroize::{Zeroize as _, Zeroizing};
 
 use super::passphrase::{self, Passphrase};
 use super::secret_file::{lock, read_private, sweep, write_private};
-use super::{ShareAvailability, KeySource};
+use super::{KeySource, ShareAvailability};
 use crate::config::credential;
 
 #[derive(Debug, thiserror::Error)]
@@ -370,7 +370,11 @@ impl KeySource for ShareFile {
     }
 
     fn held(&self) -> ShareAvailability {
-        if matches!(*self.share.read(), Memory::Locked) { ShareAvailability::Locked } else { ShareAvailability::Open }
+        if matches!(*self.share.read(), Memory::Locked) {
+            ShareAvailability::Locked
+        } else {
+            ShareAvailability::Open
+        }
     }
 
     fn share(&self) -> Option<Arc<KeyShare>> {
@@ -383,7 +387,8 @@ impl KeySource for ShareFile {
         }
         let (content, witness) = read(&self.path, &self.owner)?;
         if witness != self.witness {
-            let problem = "it has been bound to a different witness database since this server started".into();
+            let problem =
+                "it has been bound to a different witness database since this server started".into();
             return Err(Error::Malformed { path: self.path.clone(), problem });
         }
         let share = match (content, passphrase) {

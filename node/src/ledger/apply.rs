@@ -1,4 +1,4 @@
-//! What an entry does to the ledger.
+//! Applies an entry to the ledger.
 
 use std::collections::HashMap;
 
@@ -109,7 +109,8 @@ pub struct AppliedEntry {
     pub nodes: Vec<(u8, u64, Digest)>,
 }
 
-/// Applies `entry`, at `index` of Raft's log, to the ledger at `state`. [`InvalidEntry`] means that it changes nothing; the outer error,
+/// Applies `entry`, at `index` of Raft's log, to the ledger at `state`. [`InvalidEntry`] means that it changes nothing;
+/// the outer error,
 /// that the exchanges can't be read, and nothing is known.
 pub fn apply<E: Exchanges>(
     view: &View,

@@ -2,10 +2,11 @@
 //!
 //! # Specification
 //!
-//! A file, the same at the member and at the next epoch's servers: [`TAG`]; a time in milliseconds, 8 bytes, big-endian; the exchanges' ids,
-//! ascending; and the SHA-256 of all that. The claims say nothing of exchanges that were created until that time.
+//! The member and the next epoch's servers store the same file: [`TAG`]; a time in milliseconds (8 bytes, big-endian);
+//! the exchange IDs in ascending order; and the SHA-256 of all that. The claims do not cover exchanges created up to
+//! that time.
 //!
-//! The file stays on disk, and is searched there: an epoch may have decided many millions.
+//! The file is searched on disk, because an epoch may have decided many millions of exchanges.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;

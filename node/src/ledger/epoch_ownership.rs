@@ -1,4 +1,4 @@
-//! Which exchanges the members of an epoch decide: those that were created in it, and those that the epoch before has left, until it closes itself.
+//! Which exchanges an epoch decides: those created in it and those passed on by the previous epoch, until it closes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -159,7 +159,8 @@ impl EpochOwnership {
     /// Whether this server may vote for the exchange of this NRO.
     pub fn votes_for(&self, nro: &[u8]) -> bool {
         let is_own = |(exchange, created)| self.decider(&exchange, created) == Owner::This;
-        !self.is_bounded() || !matches!(self.stage(), HandoverStage::Closing) && terms(nro).is_some_and(is_own)
+        !self.is_bounded()
+            || !matches!(self.stage(), HandoverStage::Closing) && terms(nro).is_some_and(is_own)
     }
 
     /// Whether this server has what a party asks about the exchange of this NRO left unordered, because its epoch is over.
@@ -342,7 +343,8 @@ mod tests {
 
     #[test]
     fn each_exchange_has_one_epoch() {
-        let (one, two, three) = (EpochOwnership::default(), EpochOwnership::default(), EpochOwnership::default());
+        let (one, two, three) =
+            (EpochOwnership::default(), EpochOwnership::default(), EpochOwnership::default());
         let end = |seconds, is_agreed| EpochEnd { with: after(seconds), is_agreed };
         let nro = World::new().nro(1);
         assert_eq!(one.owner_of(nro.bytes()), Owner::This);

@@ -9,15 +9,15 @@ const OUTCOMES: [&str; 7] =
     ["decided", "too_late", "too_early", "invalid", "not_opened", "upgraded", "not_upgraded"];
 
 pub fn describe() {
-    describe_counter!(
-        "fairpost_decisions_total",
-        "Commands applied to this server's ledger, by outcome."
-    );
+    describe_counter!("fairpost_decisions_total", "Commands applied to this server's ledger, by outcome.");
     for outcome in OUTCOMES {
         counter!("fairpost_decisions_total", "outcome" => outcome).absolute(0);
     }
     describe_gauge!("fairpost_ledger_sequence", "Sequence number of the last entry applied to the ledger.");
-    describe_gauge!("fairpost_evidence_log_size", "Leaves in the evidence log, the Merkle tree of all verdicts.");
+    describe_gauge!(
+        "fairpost_evidence_log_size",
+        "Leaves in the evidence log, the Merkle tree of all verdicts."
+    );
 }
 
 /// Counts what became of an entry's commands.

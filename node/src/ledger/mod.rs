@@ -1,33 +1,35 @@
-//! The ledger: the deterministic machine that turns ordered commands into provisional verdicts and evidence-log leaves.
+//! The ledger: the deterministic state machine that turns ordered commands into provisional verdicts and leaves of the
+//! evidence log.
 //!
 //! # Specification
 //!
-//! Every node feeds it the same entries in the same order and gets the same leaves:
+//! Every server applies the same entries in the same order, and gets the same leaves:
 //!
-//! - [`decide()`]: what one command does to one exchange.
-//! - [`round::open()`]: which leaf a quorum's statements make, in a later round.
-//! - [`apply()`]: what an entry does: its head is checked, each command is verified and decided, and each new verdict
-//!   becomes a leaf of the evidence log.
+//! - [`decide()`]: the effect of one command on one exchange.
+//! - [`round::open()`]: the leaf that a quorum's statements determine in a later voting round.
+//! - [`apply()`]: the effect of an entry. Its header is checked, each command is verified and decided, and each new
+//!   verdict becomes a leaf.
 //!
-//! A verdict here is *provisional*: it is what the order says. It becomes final by the votes, the certificate and the
-//! token that [`crate::witness`] sees to. Where votes are split, a later round gives the exchange another leaf, with the
-//! same verdict or another one; so long as there is no token, nothing that leaves the cluster rests on it.
+//! A verdict here is *provisional*. It becomes final through the votes, quorum certificate and token of
+//! [`crate::witness`]. After a split vote, a later round gives the exchange a new leaf, possibly with a different
+//! verdict. Nothing outside the cluster depends on a verdict until it has a token.
 //!
 //! # Relies on
 //!
-//! Nothing but its arguments: no clock, no disk, no network. Time is the entry's, keys and rules are the view's.
+//! Only its arguments: no clock, disk or network. Time comes from the entry, keys and rules from the view.
 //!
 //! # Guarantees
 //!
-//! - One leaf per exchange and round ([`decide()`], [`round::open()`]; `no_order_of_commands_decides_an_exchange_twice`,
-//!   `rounds_follow_one_another`).
+//! - One leaf per exchange and round ([`decide()`], [`round::open()`];
+//!   `no_order_of_commands_decides_an_exchange_twice`, `rounds_follow_one_another`).
 //! - A command that does not verify changes nothing ([`apply()`]; `forged_commands_change_nothing`).
-//! - Nothing new rests on a signature under a revoked certificate ([`revoked()`]; `nothing_is_recorded_under_a_revoked_certificate`).
+//! - No new verdict relies on a revoked certificate ([`revoked()`]; `nothing_is_recorded_under_a_revoked_certificate`).
 //! - An entry that does not follow the last one changes nothing ([`apply()`]; `entries_must_follow_one_another`).
 
 mod apply;
-pub mod epoch_claims;
 mod decide;
+pub mod epoch_claims;
+pub mod epoch_ownership;
 pub mod metrics;
 mod rebuild;
 mod record;
@@ -35,15 +37,16 @@ mod revoked;
 pub mod round;
 #[cfg(test)]
 mod round_tests;
-pub mod epoch_ownership;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use apply::{AppliedEntry, Exchanges, Outcome, ExchangeStatus, InvalidEntry, apply};
-pub use epoch_claims::ClaimedExchanges;
+pub use apply::{AppliedEntry, ExchangeStatus, Exchanges, InvalidEntry, Outcome, apply};
 pub use decide::{Decision, decide};
-pub use rebuild::{ClaimedPosition, LedgerPosition, Progress, Rebuild, LogRoot, VerifiedBlock};
+pub use epoch_claims::ClaimedExchanges;
+pub use epoch_ownership::{
+    EpochEnd, EpochOwnership, HandoverStage, Owner, Ownership, PreviousEpochState, created,
+};
+pub use rebuild::{ClaimedPosition, LedgerPosition, LogRoot, Progress, Rebuild, VerifiedBlock};
 pub use record::{Block, Error, Exchange, State};
 pub(crate) use record::{read_place, read_time};
 pub use revoked::revoked;
-pub use epoch_ownership::{PreviousEpochState, EpochEnd, Owner, Ownership, HandoverStage, EpochOwnership, created};

@@ -1,30 +1,31 @@
-//! Rebuilding the ledger from a snapshot's records, one by one, which come from a sender that may lie.
+//! Rebuilds the ledger from a snapshot, record by record. The sender may be Byzantine.
 //!
-//! A ledger's history does not cover where entries stand in Raft's log. A lying leader can show two members the same entries in
-//! different places, and with these in their histories they would never confirm a snapshot to each other again.
+//! A ledger's history digest does not cover Raft indexes. A Byzantine leader can give two members the same entries at
+//! different indexes, and they could then never confirm a snapshot to each other.
 //!
 //! # Specification
 //!
-//! First comes the [`State`] that the rest must lead to; then, entry by entry, its [`Block`] followed at once by its
-//! exchanges in the order of its leaves. An exchange may come without its signed bytes if they need not be kept any more: by the
-//! state's time, or by that of a later entry, which the sender had already.
+//! The target [`State`] comes first. Then each entry's [`Block`] follows, and directly after it its exchanges in leaf
+//! order. An exchange may lack its signed evidence if the retention period is over, by the state's time or by that of a
+//! later entry that the sender already had.
 //!
-//! Who has a beginning of them already, of whatever snapshot, says so by [`LedgerPosition`], and goes on from there ([`Rebuild::resume_from`]).
+//! A receiver that already has a prefix, from any snapshot, reports its [`LedgerPosition`] and resumes there
+//! ([`Rebuild::resume_from`]).
 //!
 //! # Relies on
 //!
-//! The caller asks whether a quorum has signed the log that the state says to have ([`Rebuild::target_root`]), before it takes
-//! anything else; and, before it uses what came out, whether an honest member had the state's history. It sees to it that each
-//! exchange comes once for each round, from the first on, because nothing here grows with the ledger.
+//! Before accepting further records, the caller checks that a quorum has signed the state's log
+//! ([`Rebuild::target_root`]). Before using the result, it checks that an honest member had the state's history. It
+//! also checks that each exchange appears once per round, starting with the first, because this module keeps no state
+//! that grows with the ledger.
 //!
 //! # Guarantees
 //!
-//! What comes out is that very log: every leaf stands in its place, in a block whose size and root are those of a log
-//! made of these leaves; every exchange has the leaf that its block has, and the NRO and evidence that its leaf names
-//! ([`Rebuild::finish`]; `a_snapshot_with_any_record_changed_is_refused`). The state's history and last head are those of the
-//! blocks: nobody can change what an entry decided, when, and under which head, without changing the history
-//! (`a_history_tells_what_came_with_which_entry`). There are no more records than the state says
-//! (`more_than_the_state_says_is_refused_at_once`).
+//! The result is exactly that log: every leaf is in its position, in a block whose size and root match the leaves, and
+//! every exchange has its block's leaf and the NRO and evidence that the leaf names ([`Rebuild::finish`];
+//! `a_snapshot_with_any_record_changed_is_refused`). The state's history and last header match the blocks: changing an
+//! entry's verdicts, time or header changes the history (`a_history_tells_what_came_with_which_entry`). There are no
+//! more records than the state declares (`more_than_the_state_says_is_refused_at_once`).
 
 use std::collections::VecDeque;
 
@@ -88,7 +89,8 @@ impl LedgerPosition {
 /// Where a snapshot says that everybody's ledger stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimedPosition {
-    /// When Raft's log was committed, and applied, up to this position ([`AppliedEntry::position`](crate::consensus::machine::AppliedPosition::position)),
+    /// When Raft's log was committed, and applied, up to this position
+    /// ([`AppliedEntry::position`](crate::consensus::machine::AppliedPosition::position)),
     pub position: Bytes,
     /// this was the last entry,
     pub sequence: u64,
@@ -312,7 +314,9 @@ impl Rebuild {
             )));
         }
         if self.state.raised != self.progress.raised {
-            return Err(wrong("the snapshot's state and its last block have different feature levels".into()));
+            return Err(wrong(
+                "the snapshot's state and its last block have different feature levels".into(),
+            ));
         }
         Ok(self.state)
     }
@@ -320,7 +324,9 @@ impl Rebuild {
     fn complete(&self) -> Result<(), Error> {
         match self.progress.awaited.front() {
             None => Ok(()),
-            Some(leaf) => Err(wrong(format!("exchange {} is in the evidence log but has no record", leaf.exchange))),
+            Some(leaf) => {
+                Err(wrong(format!("exchange {} is in the evidence log but has no record", leaf.exchange)))
+            }
         }
     }
 }

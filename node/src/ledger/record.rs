@@ -1,7 +1,7 @@
-//! What the ledger keeps, and how it is written down.
+//! The ledger's records and their encoding.
 //!
-//! Records are deterministic CBOR, like all that Fairpost writes. They are this node's own, but disks rot: a record that
-//! does not parse is an [`Error`], never a panic.
+//! Records are deterministic CBOR, like everything that Fairpost writes. Disks can corrupt them, so a record that does
+//! not parse is an [`Error`], never a panic.
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::ids::{Digest, Timestamp};

@@ -1,4 +1,4 @@
-//! Certificates that count no more ([`fairpost_proto::revocation`]).
+//! Checks for revoked certificates ([`fairpost_proto::revocation`]).
 
 use fairpost_proto::chain::Chain;
 use fairpost_proto::cose::Signed;

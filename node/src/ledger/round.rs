@@ -1,33 +1,36 @@
-//! Opening a later round: from the statements of a quorum to the one leaf that may be voted for in it.
+//! Opens a later voting round: a quorum's statements determine the only leaf that may be voted for in it.
 //!
 //! # Specification
 //!
-//! The statements are of `q` distinct members of the view, all for one exchange and for the round after the last one that it
-//! has in the applied log. The leaf is
+//! The statements come from `q` distinct members of the view, all for one exchange and for the round after its last one
+//! in the applied log. The leaf is
 //!
-//! 1. that of the certificate of the highest round among them, if there is one, only its round changed; else
-//! 2. the leaf that `f + 1` of them have [inherited](crate::epochs::state_transfer) from an earlier epoch, likewise; else
+//! 1. that of the highest-round quorum certificate among them, if any, with only the round changed; else
+//! 2. the leaf that `f + 1` of them have [imported](crate::epochs::state_transfer) from an earlier epoch, likewise;
+//!    else
 //! 3. Released, if `f + 1` of them first saw a receipt in time; its time is the (f+1)-th earliest of these; else
-//! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if deadline and
-//!    grace have passed. Its time is the (f+1)-th earliest of the statements' clocks; else
-//! 5. Expired, if deadline and grace have passed by the time of the entry that the statements are in. Its time is when they had;
+//! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if the
+//!    deadline and grace period have passed. Its time is the (f+1)-th earliest of the statements' clocks; else
+//! 5. Expired, if the deadline and grace period have passed by the time of the entry that contains the statements. Its
+//!    time is the end of the grace period.
 //!
-//! else there is none, and the round is not opened. Of `f + 1` times, the earliest of which is taken, at least one is
-//! honest; and one of `f + 1` who saw a receipt has it, so that whoever collects the statements must hand it in.
+//! Otherwise there is no leaf, and the round is not opened. Of `f + 1` times at least one is honest. Likewise one of
+//! `f + 1` members that saw a receipt really has it, so the collector of the statements must submit it.
 //!
 //! # Relies on
 //!
-//! - Nothing but its arguments: every server computes the same leaf.
-//! - No honest server takes an entry from the future (`consensus::guard`): so nobody alone has an exchange expire too early.
+//! - Only its arguments: every server computes the same leaf.
+//! - No honest server accepts an entry from the future (`consensus::guard`), so no single member can expire an exchange
+//!   early.
 //!
 //! # Guarantees
 //!
-//! - A certificate that anybody stated, and that is a quorum's, decides ([`open()`]; `the_highest_certificate_decides`).
-//! - Who orders an opening can know beforehand whether its statements hold ([`check`];
+//! - A valid quorum certificate in any statement decides ([`open()`]; `the_highest_certificate_decides`).
+//! - The leader can validate the statements before it proposes them ([`check`];
 //!   `what_holds_whatever_the_ledger_has_is_known_beforehand`).
-//! - The leaf's evidence is here, over the NRO that it names, and its signatures and certificates hold at its time
-//!   (`what_the_leaf_names_must_be_handed_in`).
-//! - Statements that make no leaf yet make one once deadline and grace have passed, although they stay as they are
+//! - The leaf's evidence is present, covers the NRO that it names, and its signatures and certificates are valid at its
+//!   time (`what_the_leaf_names_must_be_handed_in`).
+//! - Statements that determine no leaf yet do so once the deadline and grace period have passed
 //!   (`what_the_clocks_do_not_decide_expires_by_the_time_of_the_entry`).
 
 use fairpost_proto::cose::{self, Signed};
@@ -60,7 +63,9 @@ pub enum Error {
     Order { place: usize, before: KeyId, found: KeyId },
     #[error("statement {place}: {source}")]
     Signer { place: usize, source: SignerError },
-    #[error("statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for {expected}")]
+    #[error(
+        "statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for {expected}"
+    )]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
     #[error("statement {place} is for round {found}, expected {expected}")]
     Round { place: usize, expected: Round, found: Round },

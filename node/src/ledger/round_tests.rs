@@ -1,4 +1,4 @@
-//! Later rounds: what may be voted for in them, tried with real signatures.
+//! Tests of later voting rounds, with real signatures.
 
 use fairpost_proto::entry::{Command, Opening};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};

@@ -1,4 +1,4 @@
-//! The ledger's rules, tried with real signatures.
+//! Tests of the ledger's rules, with real signatures.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -384,7 +384,10 @@ fn more_than_the_state_says_is_refused_at_once() {
     ledger.order(&world, after(11), &[world.command(1, Verdict::Refused)]);
     let told = Told { state: whole.state, ..ledger.told() };
     let refused = told.rebuild(&world).unwrap_err().to_string();
-    assert!(refused.contains("received block 3, but the snapshot's state says that 2 is the last"), "{refused}");
+    assert!(
+        refused.contains("received block 3, but the snapshot's state says that 2 is the last"),
+        "{refused}"
+    );
 }
 
 #[test]

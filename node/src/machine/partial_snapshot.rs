@@ -1,7 +1,7 @@
-//! What has come of a snapshot that broke off.
+//! Keeps the received part of an interrupted snapshot.
 //!
-//! A snapshot ends with the leader that sends it. If there is an election more often than one takes, a server that was away would never come back:
-//! so the next one goes on where it broke off, whoever sends it.
+//! A leader change aborts a transfer. If elections were more frequent than a transfer takes, a lagging server would
+//! never catch up. So the next transfer resumes where the last one stopped, whoever sends it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,21 +1,22 @@
-//! Up to where this node's snapshots go.
+//! Chooses the entry at which this server's snapshots end.
 //!
 //! # Specification
 //!
-//! To the last entry after which a quorum has signed the log, as this node can show: whoever takes the snapshot believes nothing else.
-//! On later ones there may never be enough votes, because they decide nothing, or because a server withheld its vote and is gone. What
-//! comes behind that entry, Raft sends.
+//! A snapshot ends at the last checkpoint: the last entry for which this server can prove that a quorum signed the log.
+//! The receiver accepts nothing else. Later entries may never get enough votes, because they decide nothing, or because
+//! a server withheld its vote and is gone. Raft replicates them normally.
 //!
 //! # Relies on
 //!
-//! - The log is not purged behind that entry (`server::Unvoted`).
+//! - The log is not purged beyond that entry (`server::WitnessLogReader`).
 //!
 //! # Guarantees
 //!
-//! - The records are those that there were before the next entry was applied
+//! - The records are those that existed before the next entry was applied
 //!   (`a_snapshot_up_to_an_earlier_entry_is_the_one_that_was_taken_then`).
-//! - No snapshot ends before the last one did. Where the log has lost what comes behind the entry, as one that came about anew, it goes as
-//!   far as the ledger (`where_the_log_lacks_what_comes_next_a_snapshot_goes_as_far_as_the_ledger`).
+//! - No snapshot ends earlier than the previous one. If the log lacks the entries after the checkpoint, as a recreated
+//!   log does, the snapshot covers the whole ledger
+//!   (`where_the_log_lacks_what_comes_next_a_snapshot_goes_as_far_as_the_ledger`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

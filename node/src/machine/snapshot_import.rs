@@ -1,29 +1,31 @@
-//! Taking in a snapshot: from records that may lie to a ledger beside the own one, verified and ready.
+//! Imports a snapshot: turns untrusted records into a verified, staged ledger next to the current one.
 //!
 //! # Specification
 //!
-//! 1. The first record is the state that the snapshot leads to. Before anything else is read, a quorum must have signed
-//!    the log that it says to have, and nothing of it may contradict what is here.
-//! 2. What the sender leaves out, because this node said that it has it, is taken from the own ledger, or from a snapshot that broke off
-//!    ([`PartialSnapshot`]).
-//! 3. All that follows is checked by [`Rebuild`], compared with the own ledger as far as that goes, and put beside it.
-//!    So no more is ever written than a quorum has vouched for. What the own ledger gets meanwhile is compared before the switch
-//!    ([`ReadyGeneration::check`]).
-//! 4. What a quorum signed is how long the log is, and its root: neither the position in Raft's log that it says to have come to, nor under which
-//!    entries its leaves stand, nor the last head. More than `f` members must have committed that position, and their own ledger must have had
-//!    the same history there ([`ClaimedPosition`]): one of them is honest. Else this node could take its log for longer than it is, and nobody could be
-//!    elected any more; or it could neither show the certificates that it has, nor go on from the last entry.
-//! 5. The quorum's votes are kept with the ledger, for whoever takes a snapshot from this node before a later entry is vouched for.
+//! 1. The first record is the snapshot's target state. Before anything else is read, a quorum must have signed its log,
+//!    and it must not contradict the local ledger.
+//! 2. Records that the sender omits because this server already has them are taken from the local ledger, or from an
+//!    interrupted snapshot ([`PartialSnapshot`]).
+//! 3. All further records are verified by [`Rebuild`], compared with the local ledger where they overlap, and staged.
+//!    So no more is written than a quorum has signed. Entries applied locally in the meantime are compared before the
+//!    switch ([`ReadyGeneration::check`]).
+//! 4. A quorum signs only the log's size and root, not the Raft position, the grouping of leaves into entries, or the
+//!    last header. So more than `f` members, including an honest one, must have committed that position with the same
+//!    history ([`ClaimedPosition`]). Otherwise this server might overestimate its log and block all elections, or be
+//!    unable to prove its certificates or continue from the last entry.
+//! 5. The quorum's votes are stored with the ledger, for members that fetch a snapshot from this server before the next
+//!    checkpoint.
 //!
 //! # Guarantees
 //!
-//! - The own ledger is not touched, and what was put beside it is removed if the snapshot is refused (the end-to-end
-//!   tests in `snapshots`).
-//! - What takes the own ledger's place is the ledger that an honest member had, entry by entry, but for where entries stand in Raft's log
+//! - The local ledger is untouched, and the staged one is removed if the snapshot is rejected (the end-to-end tests in
+//!   `snapshots`).
+//! - The installed ledger equals an honest member's, entry by entry, except for Raft indexes
 //!   (`exchanges_under_other_entries_and_a_wrong_last_head_are_refused_also_where_no_ledger_is`).
-//! - A log that contradicts the own one is a fork: it is refused and alarmed ([`Error::Fork`]), and the witness asks the others
-//!   whose it is (`who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back`).
-//! - Nothing here grows with the ledger.
+//! - A log that contradicts the local one is a fork: it is rejected with an alarm ([`Error::Fork`]), and the witness
+//!   asks the other members which branch they have
+//!   (`who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back`).
+//! - Memory does not grow with the ledger.
 
 use std::time::Duration;
 
@@ -38,7 +40,9 @@ use tokio::time::Instant;
 use super::partial_snapshot::{PartialLedger, PartialSnapshot};
 use crate::consensus::machine::{self, AppliedPosition, Records};
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, Block, ClaimedPosition, Exchange, LedgerPosition, Progress, Rebuild, LogRoot, State, VerifiedBlock};
+use crate::ledger::{
+    self, Block, ClaimedPosition, Exchange, LedgerPosition, LogRoot, Progress, Rebuild, State, VerifiedBlock,
+};
 use crate::members::Members;
 use crate::store::{self, Ledger, ReadyGeneration, StagingGeneration};
 use crate::witness::{ReceivedVote, checkpoint};
@@ -68,9 +72,12 @@ pub enum Error {
     Record(#[from] ledger::Error),
     #[error("record of kind {found:?} found, expected {expected}")]
     Kind { expected: &'static str, found: Option<u8> },
-    #[error("the snapshot is dated {found}, but the local time is {expected}: more than the allowed clock skew ahead")]
+    #[error(
+        "the snapshot is dated {found}, but the local time is {expected}: more than the allowed clock skew ahead"
+    )]
     Ahead { expected: Timestamp, found: Timestamp },
-    #[error("{found} members confirmed the snapshot's log {root:?} within {} s, but {expected} are required", SIGNATURES_TIME.as_secs())]
+    #[error("{found} members confirmed the snapshot's log {root:?} within {} s, but {expected} \
+        are required", SIGNATURES_TIME.as_secs())]
     NotVouched { root: LogRoot, expected: usize, found: usize },
     #[error(
         "{found} other members have committed entry {index} with the snapshot's history and last header, but \
@@ -83,7 +90,9 @@ pub enum Error {
     Round { exchange: ExchangeId, last: Option<Round>, found: Round },
     #[error("fork detected: the snapshot has the log {found:?}, but this server has {expected:?}")]
     Fork { expected: LogRoot, found: LogRoot },
-    #[error("the snapshot resumes after {found:?}, but this server is at {expected:?}: the transfer must restart")]
+    #[error(
+        "the snapshot resumes after {found:?}, but this server is at {expected:?}: the transfer must restart"
+    )]
     Held { expected: Option<LedgerPosition>, found: LedgerPosition },
     #[error(transparent)]
     Store(#[from] store::Error),
@@ -100,7 +109,11 @@ pub(super) struct Options<'a> {
 }
 
 /// Takes in a snapshot that claims to have come as far as `applied`.
-pub(super) async fn take(options: &Options<'_>, applied: AppliedPosition, records: Records) -> Result<ReadyGeneration, Error> {
+pub(super) async fn take(
+    options: &Options<'_>,
+    applied: AppliedPosition,
+    records: Records,
+) -> Result<ReadyGeneration, Error> {
     let taken = verify(options, applied, records).await;
     if let Err(Error::Fork { expected, found }) = &taken {
         throttled!(
@@ -112,7 +125,11 @@ pub(super) async fn take(options: &Options<'_>, applied: AppliedPosition, record
     taken
 }
 
-async fn verify(options: &Options<'_>, applied: AppliedPosition, mut records: Records) -> Result<ReadyGeneration, Error> {
+async fn verify(
+    options: &Options<'_>,
+    applied: AppliedPosition,
+    mut records: Records,
+) -> Result<ReadyGeneration, Error> {
     let (view, ledger) = (options.view, options.ledger);
     let first = records.next().await?;
     let expected = options.now;
@@ -262,7 +279,9 @@ impl SnapshotReader {
     pub(crate) fn next(&mut self, record: &[u8]) -> Result<VerifiedRecord, Error> {
         self.records = self.records.saturating_add(1);
         let step = match record.split_first() {
-            Some((&BLOCK, bytes)) => self.rebuild.block(bytes).map(VerifiedRecord::Block).map_err(Error::Record),
+            Some((&BLOCK, bytes)) => {
+                self.rebuild.block(bytes).map(VerifiedRecord::Block).map_err(Error::Record)
+            }
             Some((&EXCHANGE, bytes)) => {
                 self.rebuild.exchange(bytes).map(VerifiedRecord::Exchange).map_err(Error::Record)
             }
@@ -304,7 +323,11 @@ struct Intake {
 impl Intake {
     /// What has come, for the next snapshot.
     fn into_part(self) -> PartialLedger {
-        PartialLedger { progress: Some(self.reading.rebuild.into_progress()), staging: self.staging, last: self.last }
+        PartialLedger {
+            progress: Some(self.reading.rebuild.into_progress()),
+            staging: self.staging,
+            last: self.last,
+        }
     }
 
     async fn record(&mut self, record: &Bytes) -> Result<(), Error> {

@@ -1,13 +1,14 @@
-//! Who is calling: from the TLS client certificate to a member or an operator of the view.
+//! Authenticates callers: maps a TLS client certificate to a member or operator of the view.
 //!
 //! # Relies on
 //!
-//! The TLS handshake proved that the caller holds the certificate's key ([`fairpost_api::tls`]).
+//! The TLS handshake has proved that the caller has the certificate's private key ([`fairpost_api::tls`]).
 //!
 //! # Guarantees
 //!
-//! Only a certificate with a binding that the identity key of a member (or operator) signed passes for that member (or
-//! operator): [`Authenticator::member`], [`Authenticator::operator`], [`Authenticator::caller`], [`Authenticator::operator_alone`].
+//! A certificate is accepted for a member or operator only if that identity key signed its binding:
+//! [`Authenticator::member`], [`Authenticator::operator`], [`Authenticator::caller`],
+//! [`Authenticator::operator_alone`].
 
 use std::sync::Arc;
 
@@ -80,7 +81,10 @@ impl Authenticator {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
         let (index, identity) = self.0.load().member(key).ok_or_else(|| {
-            refuse(format!("only members may call this, and {key} is not a member in {}", self.0.load().named_in))
+            refuse(format!(
+                "only members may call this, and {key} is not a member in {}",
+                self.0.load().named_in
+            ))
         })?;
         certificate.speaks_for(&identity).map_err(|error| refuse(error.to_string()))?;
         Ok(index)
@@ -108,7 +112,10 @@ impl Authenticator {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
         let operator = self.0.load().operator(key).ok_or_else(|| {
-            refuse(format!("only operators may call this, and {key} is not an operator in {}", self.0.load().named_in))
+            refuse(format!(
+                "only operators may call this, and {key} is not an operator in {}",
+                self.0.load().named_in
+            ))
         })?;
         certificate.speaks_for(&operator).map_err(|error| refuse(error.to_string()))?;
         Ok(key)

@@ -1,4 +1,4 @@
-//! The calls themselves: one connection to each member, pinned to its identity. No member can keep a call waiting: each ends in time
+//! gRPC clients for the other members: one connection each, pinned to its identity. Every call has a deadline
 //! ([`within`]; test `endless_answers_of_a_member_delay_nobody`).
 
 use std::sync::Arc;
@@ -30,11 +30,13 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::debug;
 
-use super::queues::{self, ShareQuery, OutgoingVote, ForwardedCommand};
-use super::{CallFuture, LogResetStatus, VoteReceiver, Members, wire};
+use super::queues::{self, ForwardedCommand, OutgoingVote, ShareQuery};
+use super::{CallFuture, LogResetStatus, Members, VoteReceiver, wire};
 use crate::host::trace_spans::RemoteParent;
 use crate::ledger::ClaimedPosition;
-use crate::messages::{StatementReply, CertificateBundle, EVIDENCE, ShareReply, NoShare, ReceivedVote, TOKENS, TokenCopy};
+use crate::messages::{
+    CertificateBundle, EVIDENCE, NoShare, ReceivedVote, ShareReply, StatementReply, TOKENS, TokenCopy,
+};
 
 /// How long a call to a member may take.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -131,7 +133,11 @@ impl MemberClients {
             let (mut client, request) = (member.peer.clone(), timed(TIMEOUT, request.clone()));
             async move {
                 if let Err(status) = within(TIMEOUT, client.suspect(request)).await {
-                    debug!(index, status = describe(&status), "failed to send a member the complaints about the leader");
+                    debug!(
+                        index,
+                        status = describe(&status),
+                        "failed to send a member the complaints about the leader"
+                    );
                 }
             }
         });
@@ -154,7 +160,8 @@ impl MemberClients {
     pub async fn forward(&self, leader: u16, command: &Command) -> Result<CommandResult, String> {
         let member = self.members.get(usize::from(leader)).ok_or("the leader is not a member")?;
         let (answer, receiver) = oneshot::channel();
-        let forward = ForwardedCommand { command: command.to_bytes(), parent: RemoteParent::current(), answer };
+        let forward =
+            ForwardedCommand { command: command.to_bytes(), parent: RemoteParent::current(), answer };
         member.commands.try_send(forward).map_err(|_| "too many commands are queued for the leader")?;
         receiver.await.map_err(|_| "the call ended without an answer")?
     }
@@ -238,7 +245,10 @@ impl Members for MemberClients {
     fn cast(&self, votes: Vec<ReceivedVote>) {
         for (member, index) in self.others() {
             if member.votes.try_send(OutgoingVote::Votes(votes.clone())).is_err() {
-                debug!(index, "the queue of votes for a member is full: dropping some, which it will request later");
+                debug!(
+                    index,
+                    "the queue of votes for a member is full: dropping some, which it will request later"
+                );
             }
         }
     }

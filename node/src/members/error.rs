@@ -82,8 +82,10 @@ pub fn overloaded(what: &str, retry: Duration) -> Status {
 pub fn deadline(waited: Duration) -> Status {
     rejected("deadline");
     let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(200)));
-    let message =
-        format!("no verdict within {} ms; it is safe to retry, on this or another server", waited.as_millis());
+    let message = format!(
+        "no verdict within {} ms; it is safe to retry, on this or another server",
+        waited.as_millis()
+    );
     Status::with_error_details(Code::DeadlineExceeded, message, details)
 }
 

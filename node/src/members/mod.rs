@@ -1,7 +1,8 @@
-//! The other members: all calls from this node to them.
+//! All calls from this server to the other members.
 //!
-//! Whoever needs the others is given [`Members`], and tests fill in what they need of it. A new call is a method here, its way out in `calls`, and
-//! its way in in [`crate::api::peer`] or [`crate::api::tokens`]; both sides read and write what goes over the wire by `wire`.
+//! Callers depend on the trait [`Members`], of which tests implement only what they need. A new call needs a method
+//! here, a client in `calls`, and a handler in [`crate::api::peer`] or [`crate::api::tokens`]. Both sides convert
+//! messages with `wire`.
 
 pub mod auth;
 pub(crate) mod calls;
@@ -20,7 +21,7 @@ use futures::future::BoxFuture;
 
 pub use self::calls::{EpochChannel, Error, MemberClients, for_epoch};
 use crate::ledger::ClaimedPosition;
-use crate::messages::{StatementReply, CertificateBundle, ShareReply, NoShare, ReceivedVote, TokenCopy};
+use crate::messages::{CertificateBundle, NoShare, ReceivedVote, ShareReply, StatementReply, TokenCopy};
 
 /// Whoever takes in what members say of entries.
 pub trait VoteReceiver: Send + Sync + 'static {

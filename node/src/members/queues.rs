@@ -1,5 +1,5 @@
-//! What is on its way to members: short bounded queues, one task for each, so that a slow member delays nobody else. What does not fit is dropped, because
-//! whoever misses a vote asks for it.
+//! Outgoing queues: short, bounded, and with one task per member, so that a slow member delays no other. Overflow is
+//! dropped, because a member that misses a vote requests it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::calls::EpochChannel;
 use super::calls::{TIMEOUT, answered, describe, timed, within};
 use super::{VoteReceiver, wire};
 use crate::host::trace_spans::{self, RemoteParent};
-use crate::messages::{ShareOrToken, ShareReply, NoShare, ReceivedVote};
+use crate::messages::{NoShare, ReceivedVote, ShareOrToken, ShareReply};
 
 /// How many votes go in one message.
 const VOTES: usize = 1024;
@@ -322,14 +322,16 @@ mod tests {
         let client = PeerClient::new(crate::members::calls::for_epoch(client, 0));
 
         let (answer, forwarded) = oneshot::channel();
-        let forward = forward_batch(client.clone(), vec![ForwardedCommand { command: vec![], parent: None, answer }]);
+        let forward =
+            forward_batch(client.clone(), vec![ForwardedCommand { command: vec![], parent: None, answer }]);
         let (answer, share) = oneshot::channel();
         let ask = ShareQuery { exchange: ExchangeId::new([1; 32]), parent: None, answer };
         let both = async { tokio::join!(forward, collect_batch(client, vec![ask])) };
         timeout(3 * ALL_SHARES, both).await.expect("they end in time");
         // gRPC's own limit ends a call whose answer begins too late, as on a busy machine.
-        let is_late =
-            |problem: &str| ["no complete answer", "Timeout expired"].iter().any(|late| problem.contains(late));
+        let is_late = |problem: &str| {
+            ["no complete answer", "Timeout expired"].iter().any(|late| problem.contains(late))
+        };
         let problems = [forwarded.await.unwrap().unwrap_err(), share.await.unwrap().unwrap_err().to_string()];
         assert!(problems.iter().all(|problem| is_late(problem)), "{problems:?}");
         serving.abort();

@@ -1,4 +1,4 @@
-//! What members send each other, as it goes over the wire: for who calls and who is called.
+//! Converts messages between members to and from their wire format, for both client and server.
 
 use fairpost_api::v1::{BallotVote, HandOverRequest, VerdictToken};
 use fairpost_proto::cose::Signed;
@@ -79,11 +79,13 @@ pub(crate) fn token_copy(message: &VerdictToken) -> Result<TokenCopy, Status> {
     let malformed = |fault: &str| error::bad_field("tokens", "malformed", fault.to_owned());
     let verdict = u8::try_from(message.verdict).ok().and_then(Verdict::from_code);
     let verdict = verdict.ok_or_else(|| malformed("a verdict code must be 1 to 4"))?;
-    let token = message.token.as_slice().try_into().map_err(|_| malformed("a token must be 96 bytes long"))?;
+    let token =
+        message.token.as_slice().try_into().map_err(|_| malformed("a token must be 96 bytes long"))?;
     Ok(TokenCopy { exchange: exchange(&message.exchange)?, verdict, token })
 }
 
 pub(crate) fn exchange(id: &[u8]) -> Result<ExchangeId, Status> {
-    let malformed = || error::bad_field("exchange", "malformed", "an exchange ID must be 32 bytes long".into());
+    let malformed =
+        || error::bad_field("exchange", "malformed", "an exchange ID must be 32 bytes long".into());
     ExchangeId::from_slice(id).ok_or_else(malformed)
 }

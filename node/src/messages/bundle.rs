@@ -1,28 +1,33 @@
-//! A certificate that one member hands to another that has none, with all that a share for it takes.
+//! A quorum certificate with everything that a member needs to give its signature share, sent to a member that lacks
+//! it.
 //!
 //! # Specification
 //!
-//! Votes count in a server's own log. A leader that lies can leave a server with a log in which others' votes count for nothing, for good; and
-//! its share may be needed, so that the sender gets what the recipient has. So whoever collects shares, and has too few, hands the certificate to the
-//! members that have none, or one of an earlier round with another verdict ([`crate::witness::collect_shares`]), with the NRO and the evidence that the leaf names, and
-//! in a later round the acknowledgements of a quorum. The member checks them, has them on disk, and gives its share by the same rule as always
-//! ([`rules::may_share`](crate::witness::rules::may_share)), on the certificate of the latest round that it has. Its ledger, its votes and its promises stay as
-//! they are.
+//! Votes count only against a server's own log. A Byzantine leader can permanently leave a server with a log in which
+//! the others' votes do not count, yet its share may be needed for the sender to get the token that the recipient has.
+//! So a collector with too few shares sends the certificate to members that have none, or one from an earlier round
+//! with a different verdict ([`crate::witness::collect_shares`]). It adds the NRO and evidence that the leaf names, and
+//! in a later round a quorum's acknowledgements. The member verifies and syncs them, and gives its share by the usual
+//! rule ([`rules::may_share`](crate::witness::rules::may_share)), for its highest-round certificate. Its ledger, votes
+//! and promises do not change.
 //!
 //! # Guarantees
 //!
-//! A liar can't have an honest server sign by this what it may not:
+//! A Byzantine member cannot use a bundle to make an honest server break a rule:
 //!
-//! - What is handed over holds by itself, whoever hands it over: a quorum of the view has voted for that very leaf, and no second leaf of the
-//!   exchange and round can have one ([`CertificateBundle::new`]; `only_what_a_quorum_certified_is_handed_over`).
-//! - The rules never asked in which log a certificate came about: they were checked with an order that is entirely in the adversary's hand.
-//! - Whoever has promised a later round gives no share for the first one, also on this certificate; and whoever has given one states the
-//!   certificate from then on. One task writes both certificates and promises, so that neither misses the other
-//!   (`who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_over`).
-//! - Whoever gave its share on a certificate in its own log, and gives another on that of a later round, brings about no second token: had
-//!   the first verdict been able to get one, somebody would have stated its certificate when the later round was opened, and that would say the same
+//! - A bundle is self-authenticating: a quorum of the view voted for exactly that leaf, and no other leaf of the
+//!   exchange and round can have a quorum ([`CertificateBundle::new`]; `only_what_a_quorum_certified_is_handed_over`).
+//! - The rules do not depend on the log in which a certificate formed: they were checked with the adversary in full
+//!   control of the order.
+//! - A member that has promised a later round gives no share for the first, even with a bundle; one that has given a
+//!   share reports the certificate in all later statements. One task writes both certificates and promises, so they
+//!   cannot race (`who_has_another_log_gives_its_share_on_a_certificate_that_is_handed_over`).
+//! - Giving one share for a certificate in the local log and another for a later round's cannot produce two tokens. If
+//!   the first verdict could have got a token, its certificate would have been reported when the later round opened,
+//!   and that round would have the same verdict
 //!   (`who_has_an_earlier_verdict_gives_its_share_on_a_later_certificate_that_is_handed_over`).
-//! - What is kept is bounded by what a quorum has certified, and nothing is kept where the own log has it in time.
+//! - Storage is bounded by what a quorum has certified, and nothing is stored if the local log gets the certificate in
+//!   time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

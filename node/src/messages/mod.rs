@@ -1,4 +1,5 @@
-//! What members give each other, as it was read and not yet believed. Whoever signs and whoever sends both go by it, and it by neither.
+//! Messages between members, parsed but not yet verified. The signing and network modules both depend on these types,
+//! which depend on neither.
 
 pub mod bundle;
 pub mod signer;

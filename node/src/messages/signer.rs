@@ -1,4 +1,4 @@
-//! Whether a member of this view has signed something: the one place where that is found out.
+//! The single place that verifies that a member of this view signed something.
 
 use fairpost_proto::cose::{self, Payload, Signed};
 use fairpost_proto::entry::Head;
@@ -38,7 +38,10 @@ pub enum SignerError {
 }
 
 /// The member of this view whose signature this claims to bear.
-pub fn author<'v, P: EpochScoped>(view: &'v View, signed: &Signed<P>) -> Result<(u16, &'v Member), SignerError> {
+pub fn author<'v, P: EpochScoped>(
+    view: &'v View,
+    signed: &Signed<P>,
+) -> Result<(u16, &'v Member), SignerError> {
     let (cluster, epoch) = signed.payload().view();
     if cluster != view.cluster() {
         return Err(SignerError::Cluster { expected: view.cluster(), found: cluster });

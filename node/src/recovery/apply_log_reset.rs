@@ -1,18 +1,20 @@
-//! Beginning an era: how a node goes back to where its ledger parts from the one with which the members begin anew.
+//! Applies a log reset: truncates this server's ledger to where it diverges from the one with which the new era begins.
 //!
 //! # Specification
 //!
-//! An era begins behind one entry of one member's ledger ([`fairpost_proto::era`]). When a node starts again for it, before Raft does:
+//! An era begins after one entry of one member's ledger ([`fairpost_proto::era`]). The server restarts, and before Raft
+//! starts:
 //!
-//! 1. It finds the last landmark of that ledger that its own has as well, and undoes all behind that. Blocks and evidence go to the witness store, as
-//!    where a node [leaves a branch](super::fork), and are handed in again.
-//! 2. Its log begins anew, empty, with [numbers](crate::consensus::reset_numbering) above all earlier ones. A node that has the entry at which the era begins
-//!    can be elected; one that lacks it gets a snapshot, and believes it, since the start names its history.
+//! 1. It finds the last landmark that both ledgers share, and undoes everything after it. As when
+//!    [truncating a fork](super::fork), blocks and evidence move to the witness store and are resubmitted.
+//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::reset_numbering) above all earlier ones.
+//!    A server that has the era's starting entry can be elected. One that lacks it gets a snapshot, which it can verify
+//!    because the era's start names its history.
 //!
 //! # Guarantees
 //!
-//! - Each step is on disk before the next, and can be done again (`an_era_begins_whenever_a_node_is_killed`).
-//! - Nothing that this node has signed, or holds certificates of, is forgotten: verdicts do not depend on where an era begins.
+//! - Each step is idempotent, and synced before the next (`an_era_begins_whenever_a_node_is_killed`).
+//! - The server forgets none of its signatures or certificates, so verdicts do not depend on where an era begins.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +90,12 @@ fn read(view: &View, start: &[u8]) -> Result<Beginning, Error> {
     Ok(era::check(view, &Signed::parse(start)?)?)
 }
 
-async fn begin(most: usize, start: Vec<u8>, beginning: &Beginning, parts: &ResetContext<'_>) -> Result<(), Error> {
+async fn begin(
+    most: usize,
+    start: Vec<u8>,
+    beginning: &Beginning,
+    parts: &ResetContext<'_>,
+) -> Result<(), Error> {
     let ResetContext { view, ledger, log, witness, voters } = parts;
     let (number, first) = (beginning.era, first(beginning));
     let to = common(ledger, beginning)?;

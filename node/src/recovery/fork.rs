@@ -1,53 +1,55 @@
-//! Going back: how a node leaves a branch of the log that the others do not have.
+//! Fork recovery: truncates a branch of the log that the other members do not have.
 //!
 //! # Specification
 //!
-//! A compromised leader can bring about a **fork**: it shows one entry to some members and another to others, under one place of
-//! Raft's log, and tells all of them that it is committed. Nothing false leaves the cluster by that, but the members can't go
-//! on together: whoever is alone follows nobody any more, and the others may lack its vote.
+//! A Byzantine leader can cause a **fork**: it sends different entries for the same Raft position to different members,
+//! and tells all that theirs is committed. No wrong result leaves the cluster, but progress stops: an isolated member
+//! can follow no leader, and the others may need its vote.
 //!
-//! 1. **Notice.** What does not follow is told by [`ForkSignals`]; the witness compares what the others have signed, asks those that have signed
-//!    more, and finds that more than `f` of them have another log (`witness::branch`).
-//! 2. **Plan** ([`plan`]). The entry is written down, synced, to which this node goes back: the last of whose log a quorum has signed
-//!    the root. Nobody can take that from it. The ledger is synced before, so that the entry is there whatever happens. The node
-//!    stops, and its process starts anew. If a snapshot takes the ledger's place meanwhile, nothing is left to go back from; and if a quorum
-//!    signs the log after a later entry, it must not go back behind that ([`planned`]).
-//! 3. **Go back** ([`truncate_fork`]), before Raft starts. What the ledger has behind that entry is undone; its blocks and its evidence
-//!    go to the witness store, which forgets nothing; and Raft's log is cut off there. That is done step by step, from the end on: whoever
-//!    made the branch may have shown more than memory holds.
-//! 4. **Follow.** The leader sends what this node lacks, as to any that was away. It signs by the same rules as before, and
-//!    no log that is not longer than any that it has signed.
-//! 5. **Hand in** ([`resubmit`]) the evidence of the branch again, as far as the ledger has no verdict on it; and what opened the
-//!    branch's later rounds, as far as the ledger does not have those rounds. Whoever promised the round after such a one states nothing
-//!    for it any more: without it there might never be enough statements again. An exchange whose evidence is refused by then, like a receipt
-//!    whose deadline has passed, expires as soon as it can: without its leaf the log might be too short for this node to sign, for long.
-//!    Whoever leads may lie again: only the ledger says what was ordered. So it is with a higher level and with revocations, which operators had
-//!    ordered there.
+//! 1. **Detect.** Entries that do not follow the local log raise [`ForkSignals`]. The witness compares the others'
+//!    signatures, queries those that are ahead, and finds that more than `f` have a different log
+//!    (`witness::engine::fork_detection`).
+//! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
+//!    last entry whose log root a quorum has signed. It then restarts. If a snapshot replaces the ledger meanwhile,
+//!    there is nothing to truncate; and it never truncates past a checkpoint that arrives meanwhile ([`planned`]).
+//! 3. **Truncate** ([`truncate_fork`]), before Raft starts. Later ledger entries are undone, their blocks and evidence
+//!    move to the witness store, and the Raft log is truncated there. This proceeds in steps from the end, because the
+//!    branch may be larger than memory.
+//! 4. **Catch up.** The leader replicates the missing entries as usual. The server signs by the same rules as before,
+//!    and only logs longer than any that it has signed.
+//! 5. **Resubmit** ([`resubmit`]) the branch's evidence for exchanges that have no verdict in the ledger, and the
+//!    statements that opened rounds which the ledger lacks. A member that promised the following round gives no new
+//!    statement for such a round, so there might otherwise never be enough again. If the evidence is now rejected, like
+//!    a receipt past its deadline, the exchange is expired as soon as possible: without its leaf the log might long
+//!    remain too short for this server to sign. Level changes and revocations are resubmitted too. Only the ledger
+//!    counts as confirmation, since the leader may lie again.
 //!
-//! If the leader finds that it is in a branch itself, it does the same, and another leads.
+//! A leader that finds itself on a branch does the same, and another is elected.
 //!
 //! # Relies on
 //!
-//! - The log is not purged behind the last entry that a quorum has vouched for (`server::Unvoted`).
-//! - What the cluster promises rests on votes, certificates and the witness stores. Going back, a node breaks a promise
-//!   to Raft: to keep what it has confirmed. What can get lost by that was certified nowhere, or is certified, with its evidence,
-//!   at other honest members. Where going back does not help is in docs/threat-model.md.
+//! - The log is not purged beyond the last checkpoint (`server::WitnessLogReader`).
+//! - The cluster's guarantees rest on votes, certificates and the witness stores. Truncation breaks Raft's rule that
+//!   acknowledged entries are kept. But anything lost was either never certified, or is certified, with its evidence,
+//!   on other honest members. docs/threat-model.md describes the cases that truncation does not repair.
 //!
 //! # Guarantees
 //!
-//! - Each step is on disk before the next, and can be done again: a crash in between changes nothing
+//! - Each step is idempotent and synced before the next, so crashes are harmless
 //!   (`a_node_goes_back_whenever_it_is_killed`).
-//! - However long a branch is, only so much of it is in memory at a time ([`truncate_fork`]; `what_a_node_leaves_at_a_time_is_bounded`).
-//! - No certificate, receipt, first-seen time, vote, promise or token is forgotten, and what was cut off goes on convicting
-//!   its author (`what_was_in_a_branch_that_was_left_is_still_there`, `what_was_cut_off_still_convicts`).
-//! - Each exchange of the branch comes into the log again; as expired, if its own evidence is refused by then
-//!   (`what_came_too_late_after_a_branch_expires`), whatever a leader says meanwhile (`what_a_leader_only_says_it_ordered_is_handed_in_again`).
-//! - A certificate that was revoked in a branch is revoked again, and a level raised (`what_operators_ordered_in_a_branch_comes_again`).
-//! - A round that was opened in a branch is opened again (`a_round_that_was_opened_in_a_branch_alone_is_opened_again`), also if the ledger is lost
-//!   before this node goes back (`what_opened_a_round_is_kept_by_who_promises_the_next`).
+//! - Memory is bounded, however long the branch is ([`truncate_fork`]; `what_a_node_leaves_at_a_time_is_bounded`).
+//! - No certificate, receipt, arrival time, vote, promise or token is lost, and truncated entries still prove
+//!   equivocation (`what_was_in_a_branch_that_was_left_is_still_there`, `what_was_cut_off_still_convicts`).
+//! - Each exchange of the branch re-enters the log, as expired if its evidence is now rejected
+//!   (`what_came_too_late_after_a_branch_expires`), whatever a leader claims
+//!   (`what_a_leader_only_says_it_ordered_is_handed_in_again`).
+//! - Revocations and level changes from the branch are applied again
+//!   (`what_operators_ordered_in_a_branch_comes_again`).
+//! - A round that was opened in the branch is reopened (`a_round_that_was_opened_in_a_branch_alone_is_opened_again`),
+//!   even if the ledger is lost before the truncation (`what_opened_a_round_is_kept_by_who_promises_the_next`).
 
-mod operator_commands;
 pub mod equivocation;
+mod operator_commands;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,7 +72,7 @@ use crate::consensus::LogStore;
 use crate::host::clock;
 use crate::ledger::{Exchanges as _, round};
 use crate::store::Ledger;
-use crate::witness::store::{TruncatedEntry, Store};
+use crate::witness::store::{Store, TruncatedEntry};
 
 pub use crate::witness::ForkSignals;
 
@@ -444,8 +446,14 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -
                 let Some(opening) = witness.left_opening(&exchange, round)? else { continue };
                 // Whether that is so the ledger says, the next time.
                 match orders.order(Command::Round(opening)).await {
-                    Ok(()) => debug!(%exchange, %round, "the leader reports that a voting round from the truncated fork is open again"),
-                    Err(problem) => debug!(%exchange, %round, problem, "a voting round from the truncated fork is not open again yet"),
+                    Ok(()) => {
+                        debug!(%exchange, %round, "the leader reports that a voting round from the truncated fork \
+                            is open again")
+                    }
+                    Err(problem) => {
+                        debug!(%exchange, %round, problem, "a voting round from the truncated fork is not \
+                            open again yet")
+                    }
                 }
                 tried = true;
             }

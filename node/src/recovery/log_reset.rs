@@ -1,23 +1,26 @@
-//! Healing: how members that stand still begin the log anew.
+//! Log reset: stalled members agree to restart the Raft log in a new era.
 //!
 //! # Specification
 //!
-//! A leader that lies can leave honest members with logs in which they can't go on together, also after each has gone back as far as it may
-//! ([`super::fork`]). So where something waits in vain, though a quorum is there, they begin another era ([`fairpost_proto::era`]):
+//! A Byzantine leader can leave honest members with incompatible logs, even after each has truncated as far as it may
+//! ([`super::fork`]). So when work is pending and a quorum is reachable but nothing progresses, they begin a new era
+//! ([`fairpost_proto::era`]):
 //!
-//! 1. A member **stalls** while a command waits to be ordered, or the log has grown, and no quorum signs a longer one.
-//!    That time counts only while this member is healthy, and a quorum of healthy members answers promptly. It calls for
-//!    the next era after seconds if there is a sign of a fork, else after minutes. Who hears more than `f` calls calls as
-//!    well. A checkpoint withdraws the call.
-//! 2. The member whose turn it is signs the start with the calls of a quorum. If it does not, the next one's turn comes in the era behind that.
-//! 3. Whoever is shown a start writes it down, and starts again for it ([`super::apply_log_reset`]). Who was away is shown it by those who have begun: a member that
-//!    hears no leader asks.
+//! 1. A member **stalls** while a command is pending or the log has grown, and no quorum signs a longer log. That time
+//!    counts only while this member is healthy, and a quorum of healthy members answers promptly. It votes for the next
+//!    era after seconds if there is a sign of a fork, otherwise after minutes. A member that sees more than `f` such
+//!    votes joins them. A checkpoint withdraws its vote.
+//! 2. The era's designated member signs the start, with a quorum's votes. If it does not, the following era has the
+//!    next member in rotation.
+//! 3. A member that receives a start stores it and restarts ([`super::apply_log_reset`]). One that was down learns of
+//!    it from the others, because a member without a leader asks.
 //!
-//! If nothing comes about in the new era either, the next one begins after twice the time: of `f + 1` starters in a row one is honest.
+//! If the new era makes no progress either, the next begins after twice the time. Of `f + 1` consecutive starters, one
+//! is honest.
 //!
 //! # Relies on
 //!
-//! Levels above the first: an earlier version knows of no eras, and a cluster may still have it at level 1.
+//! A level above 1: a level 1 cluster may still include a version without eras.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -37,10 +40,10 @@ use tokio::time::{sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
 use super::apply_log_reset::{first, history};
-use super::stall_detection::{ResetVotes, ClusterObservation, StallDetector, StallTimer};
+use super::stall_detection::{ClusterObservation, ResetVotes, StallDetector, StallTimer};
 use crate::consensus::{self, LogStore};
 use crate::host::shutdown::halted;
-use crate::host::{ticker, clock};
+use crate::host::{clock, ticker};
 use crate::members::{LogResetStatus, Members};
 use crate::store::Ledger;
 use crate::witness;
@@ -138,7 +141,11 @@ impl Handle {
     /// # Errors
     ///
     /// If the disk fails.
-    pub async fn answer(&self, from: u16, news: LogResetStatus) -> Result<Option<LogResetStatus>, consensus::LogError> {
+    pub async fn answer(
+        &self,
+        from: u16,
+        news: LogResetStatus,
+    ) -> Result<Option<LogResetStatus>, consensus::LogError> {
         let theirs = news.era;
         self.0.was_asked.store(true, Ordering::Relaxed);
         self.hear(from, news).await;

@@ -1,4 +1,4 @@
-//! What a node does about its past: leaving a branch of the log, beginning the log anew together with the others, and dropping what need not be kept.
+//! Recovery from forks and stalls, and enforcement of the retention period.
 
 pub mod apply_log_reset;
 pub mod fork;

@@ -1,24 +1,23 @@
-//! Dropping signed bytes that need not be kept any more.
+//! Deletes signed evidence at the end of the retention period.
 //!
 //! # Specification
 //!
-//! NRO and evidence of an exchange are kept until the ledger's time is the verdict's time and the view's retention. Then
-//! they are dropped, in small steps. Leaf, verdict, votes, certificates and tokens stay: the verdict goes on being proved
-//! by its token, which can also be made later, from the certificate
+//! An exchange's NRO and evidence are kept until the ledger's time reaches the verdict's time plus the view's retention
+//! period. They are then deleted in small batches. Leaf, verdict, votes, certificates and tokens remain: the token
+//! still proves the verdict, and can be made from the certificate later
 //! (`after_the_retention_a_lack_of_shares_takes_no_token_away`).
 //!
-//! The ledger's time, not this node's clock, says what is due; so a clock that is wrong loses nothing.
+//! Expiry follows the ledger's time, not the local clock, so a wrong clock deletes nothing.
 //!
-//! The witness store has some of it, too: receipts that were handed in here, what was in branches of the log, and what came with certificates that
-//! members handed over. It drops
-//! that once the ledger has dropped its own, and goes on from where it was after a crash
-//! (`what_the_ledger_drops_the_witness_store_drops_too`). Of exchanges that never got a verdict the ledger has nothing: what the
-//! witness store has of them is kept until the ledger's time is the deadline and the retention. It looks for such at the start and once
-//! a day (`what_never_got_a_verdict_is_dropped_too`), a few at a time (`what_never_got_a_verdict_is_dropped_however_much_there_is`).
+//! The witness store has evidence too: receipts submitted to this server, truncated forks, and certificate bundles. It
+//! deletes them after the ledger does, and resumes after a crash (`what_the_ledger_drops_the_witness_store_drops_too`).
+//! Exchanges without a verdict exist only in the witness store, and are kept until their deadline plus the retention
+//! period. It scans for them at start-up and daily (`what_never_got_a_verdict_is_dropped_too`), in small batches
+//! (`what_never_got_a_verdict_is_dropped_however_much_there_is`).
 //!
-//! What was dropped is erased from the files of both databases, with the X.509 certificates that no record uses any
-//! more. That rewrites all records, so it is done at most once in a thirtieth of the retention, also across restarts,
-//! and only if something was dropped (`no_file_has_an_address_after_the_retention`).
+//! Deleted data is then erased from both databases' files, along with unused X.509 certificates. That rewrites all
+//! records, so it runs at most once per thirtieth of the retention period, even across restarts, and only if something
+//! was deleted (`no_file_has_an_address_after_the_retention`).
 
 use std::time::Duration;
 
@@ -31,8 +30,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
 use crate::host::shutdown::halted;
-use crate::host::{ticker, clock};
-use crate::ledger::{Exchanges as _, ExchangeStatus};
+use crate::host::{clock, ticker};
+use crate::ledger::{ExchangeStatus, Exchanges as _};
 use crate::store::{Erasure, Ledger};
 use crate::witness;
 

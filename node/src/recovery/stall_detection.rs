@@ -1,12 +1,13 @@
-//! Whether this node and others stand still, and what they do about it together: pure.
+//! Detects a stalled log, and counts the votes for a log reset. Pure.
 //!
 //! # Guarantees
 //!
-//! - `f` members that lie bring about no era (`f_liars_begin_nothing`); and where one whose turn it is does nothing, the next one's comes
+//! - `f` Byzantine members cannot cause a reset (`f_liars_begin_nothing`), and a silent starter is skipped
 //!   (`a_silent_starter_is_passed_over`).
-//! - From every state in which a liar can leave them, and whatever it does meanwhile, honest members find together within as many eras as there are
-//!   members (`from_every_state_all_find_together`).
-//! - An honest starter leaves out what only a liar may have, as soon as enough others call (`what_nobody_else_has_is_left_out`).
+//! - From every state that a Byzantine member can produce, and whatever it does meanwhile, honest members converge
+//!   within as many eras as there are members (`from_every_state_all_find_together`).
+//! - An honest starter omits entries that only a Byzantine member may have, as soon as enough others vote
+//!   (`what_nobody_else_has_is_left_out`).
 
 #[cfg(test)]
 mod model;
@@ -337,8 +338,12 @@ mod tests {
     #[test]
     fn a_stalled_healthy_quorum_begins_an_era() {
         assert_eq!(era_after(|_| STALLED), Some(120));
-        assert_eq!(era_after(|_| ClusterObservation { progress_timeout: Duration::from_secs(96), ..STALLED }), Some(288));
-        let forked = |eras_in_vain| era_after(|_| ClusterObservation { has_sign: true, eras_in_vain, ..STALLED });
+        assert_eq!(
+            era_after(|_| ClusterObservation { progress_timeout: Duration::from_secs(96), ..STALLED }),
+            Some(288)
+        );
+        let forked =
+            |eras_in_vain| era_after(|_| ClusterObservation { has_sign: true, eras_in_vain, ..STALLED });
         assert_eq!([0, 1, 6, 7].map(forked), [8, 16, 512, 512].map(Some));
     }
 

@@ -1,4 +1,4 @@
-//! The node before there is a cluster: it takes part in the key ceremony, and serves that and nothing else.
+//! Runs the server before the cluster exists, when it serves only the key ceremony.
 
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ use crate::api::admission::layer::ArrivalLimiter;
 use crate::api::auth::Authenticator;
 use crate::api::raft::{RaftService, RaftTransport};
 use crate::ceremony::finish::{finish, remove_log};
-use crate::ceremony::state_machine::CeremonyMachine;
 use crate::ceremony::participant::{self, CeremonyResult};
 use crate::ceremony::peers::Peers;
 use crate::ceremony::service::{CeremonyService, MessageProposer, PeerLinks, Stage};
-use crate::ceremony::{Paths, state_file, read_proposal};
+use crate::ceremony::state_machine::CeremonyMachine;
+use crate::ceremony::{Paths, read_proposal, state_file};
 use crate::config::{Config, credential};
 use crate::consensus::{self, Electorate};
 use crate::host::clock;

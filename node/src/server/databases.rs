@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::Error;
 use crate::config::Config;
-use crate::store::{self, DataDir, LedgerLocation, Ledger, MemoryBudget, DiskReserve, Store, Writer};
+use crate::store::{self, DataDir, DiskReserve, Ledger, LedgerLocation, MemoryBudget, Store, Writer};
 use crate::{consensus, space, witness};
 
 pub(super) struct Databases {

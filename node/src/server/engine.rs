@@ -21,7 +21,7 @@ use crate::ceremony::Paths;
 use crate::config::Config;
 use crate::consensus;
 use crate::epochs::epoch_files::at_own_epoch;
-use crate::keys::{self, ShareAvailability, Passphrase};
+use crate::keys::{self, Passphrase, ShareAvailability};
 use crate::recovery::fork;
 use crate::store::DataDir;
 use crate::telemetry::{Gauges, Lifecycle, LocalStatus, RunningState, Verdicts};

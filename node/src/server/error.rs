@@ -1,4 +1,4 @@
-//! Why a node does not start, or stopped.
+//! Errors that prevent a server from starting, or stop it.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

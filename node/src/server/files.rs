@@ -1,4 +1,4 @@
-//! The files that say who the node is: the cluster's trust, the identity key, the TLS key.
+//! Loads the files that identify the server: the trust file, the identity key and the TLS key.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tracing::error;
 use super::Error;
 use crate::ceremony;
 use crate::config::Config;
-use crate::keys::{self, ShareAvailability, KeySource, NoShare, ShareFile};
+use crate::keys::{self, KeySource, NoShare, ShareAvailability, ShareFile};
 
 pub(super) fn load_trust(config: &Config) -> Result<Trust, Error> {
     let path = &config.trust;

@@ -43,8 +43,8 @@ use crate::api::exchange::router::ExchangeRouter;
 use crate::api::history::HistoryService;
 use crate::api::revocation_status::RevocationsService;
 use crate::config::Config;
-use crate::epochs::joining::{self, JoinStage};
 use crate::epochs::epoch_files::at_own_epoch;
+use crate::epochs::joining::{self, JoinStage};
 use crate::epochs::next_epoch::SharedEpochState;
 use crate::history;
 use crate::host::drain::Drain;
@@ -163,7 +163,10 @@ impl Host {
             Arc::clone(&self.admission),
         ));
         let router = server(limits)
-            .layer(CallMetricsLayer::new(&[fairpost_api::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET]))
+            .layer(CallMetricsLayer::new(&[
+                fairpost_api::FILE_DESCRIPTOR_SET,
+                tonic_health::pb::FILE_DESCRIPTOR_SET,
+            ]))
             .layer(arrivals)
             .add_routes(self.add_services(with_reflection(routes)?, halted));
         let mut halted = halted.clone();

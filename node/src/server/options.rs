@@ -1,4 +1,4 @@
-//! From the configuration and the view: what servers, connections and Raft are started with.
+//! Derives the options of listeners, connections and Raft from the configuration and the view.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What the witness has of the log: when each entry was first seen, and what it says, for as long as it has not voted on it, and what it takes to go
-//! back to the last entry that a quorum has vouched for.
+//! The witness's access to the Raft log: arrival times and contents of entries that it has not voted on, and the
+//! entries needed to truncate to the last checkpoint.
 
 use bytes::Bytes;
 use fairpost_proto::ids::Timestamp;

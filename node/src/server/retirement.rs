@@ -1,14 +1,15 @@
-//! Retiring a member's oldest epoch: its engine stops, and its databases are deleted.
+//! Retires a member's oldest epoch: its engine stops, and its databases are deleted.
 //!
 //! # Specification
 //!
-//! That happens by itself, from level 3 on, once
+//! From level 3 on this happens automatically, once
 //!
-//! - a later epoch runs here;
-//! - the history has all of it, and no other member needs its engine ([`may_retire`](crate::history::Handle::may_retire));
-//! - the next epoch has this member's claims, which it serves from then on, and the revocations.
+//! - a later epoch runs on this server;
+//! - the history has a complete copy, and no other member needs its engine
+//!   ([`may_retire`](crate::history::Handle::may_retire));
+//! - the next epoch has the revocations and this member's claims, which it serves from then on.
 //!
-//! A marker is synced before anything is deleted, so a crash leaves an epoch that runs or one whose deletion goes on.
+//! A marker is synced before anything is deleted, so after a crash the epoch either runs or its deletion resumes.
 
 use std::io;
 
@@ -98,7 +99,8 @@ impl Supervisor {
 
     /// What version 0.1.0-2 has retired runs only until its ledger is copied.
     async fn stop_retired(&mut self) {
-        let is_done = |slot: &EpochSlot| slot.engine().is_some() && !Files::new(&slot.config.data).needs_engine();
+        let is_done =
+            |slot: &EpochSlot| slot.engine().is_some() && !Files::new(&slot.config.data).needs_engine();
         let done: Vec<u32> =
             self.slots.iter().filter(|(_, slot)| is_done(slot)).map(|(key, _)| *key).collect();
         for key in done {

@@ -25,8 +25,8 @@ use super::{DRAIN, Error, StopReason};
 use crate::api::auth::Authenticator;
 use crate::api::epoch_engines::PendingEpoch;
 use crate::config::Config;
-use crate::epochs::joining::{self, JoinStage, JoiningServer};
 use crate::epochs::epoch_files::Files;
+use crate::epochs::joining::{self, JoinStage, JoiningServer};
 use crate::epochs::layout;
 use crate::history::LocalEpoch;
 use crate::keys::Passphrase;
@@ -399,7 +399,10 @@ impl Supervisor {
         info!("shutdown requested");
         self.host.drain.stop();
         let finished = async {
-            tokio::join!(join_all(self.engines().map(Engine::transfer_leadership)), self.host.admission.finish())
+            tokio::join!(
+                join_all(self.engines().map(Engine::transfer_leadership)),
+                self.host.admission.finish()
+            )
         };
         if timeout(DRAIN, finished).await.is_err() {
             info!("dropping the requests that are still in flight");

@@ -1,4 +1,4 @@
-//! When the room on a disk will be gone, if it goes on like in the last hours.
+//! Predicts when the disk will be full, from the last hours' growth.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

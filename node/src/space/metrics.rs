@@ -1,4 +1,4 @@
-//! Metrics of the room on the disk. How much there is, the store tells.
+//! Metrics of the disk-full policy. The store reports the free space itself.
 
 use metrics::{Unit, describe_gauge, gauge};
 

@@ -1,25 +1,29 @@
-//! What a node still takes in when its disk gets full.
+//! Restricts writes as the disk fills up.
 //!
 //! # Specification
 //!
-//! A node keeps a [`DiskReserve`] on its disk, which nothing else can fill. It goes by how much room there is beside that, in parts of it:
+//! A server keeps a [`DiskReserve`] that nothing else can fill. Its mode depends on the remaining free space, relative
+//! to the reserve's size:
 //!
-//! | room | what it takes in |
+//! | free space | accepted writes |
 //! |---|---|
-//! | half of the reserve, or more | [all](WriteMode::All) |
-//! | less | [nothing new](WriteMode::NothingNew): no exchange begins to be decided here, and another node leads, if one has room |
-//! | less than a quarter | [nothing](WriteMode::Nothing): it does not follow the leader any more, and writes nothing that can be done without |
+//! | at least half | [all](WriteMode::All) |
+//! | less | [nothing new](WriteMode::NothingNew): no new exchanges, and another server leads if one has space |
+//! | less than a quarter | [nothing](WriteMode::Nothing): it stops replicating, and makes only essential writes |
 //!
-//! Whatever it takes in, it gives verdicts, proofs, evidence, shares and metrics. Once there is room again it goes on as before. Servers fill alike, so all
-//! may come to that at about the same time: then nothing new is decided, and nobody is the worse for it.
+//! In every mode it serves verdicts, proofs, evidence, signature shares and metrics, and it resumes when space is
+//! freed. Servers fill at the same rate, so all may reach this point together; then nothing new is decided, but no
+//! party is harmed.
 //!
-//! If all room is gone before that was noticed, a write fails, and the node [starts again](crate::server::StopReason::DiskWasFull): its databases open in the
-//! reserve. It does so, too, when there is room again and a database has met the lack of it: RocksDB would not merge its files any more.
+//! If the disk fills before this is noticed, a write fails, and the server
+//! [restarts](crate::server::StopReason::DiskWasFull) and opens its databases in the reserve. It also restarts when
+//! space is freed after a database ran out of it, because RocksDB would not resume compaction.
 //!
 //! # Guarantees
 //!
-//! - Whoever is refused is told so in a way that released clients ask again later ([`crate::members::error::disk_full`]).
-//! - It does not waver: what it takes changes only when a quarter of the reserve has come or gone (`it_does_not_waver`).
+//! - Rejections use an error that released clients retry ([`crate::members::error::disk_full`]).
+//! - The mode has hysteresis: it changes only after free space has moved by a quarter of the reserve
+//!   (`it_does_not_waver`).
 
 mod forecast;
 pub mod metrics;
@@ -36,11 +40,11 @@ use tonic::Status;
 use tracing::{error, info, warn};
 
 use crate::consensus;
-use crate::host::ticker;
 use crate::host::drain::Drain;
 use crate::host::shutdown::halted;
+use crate::host::ticker;
 use crate::members::error as refusal;
-use crate::store::{self, Database, Ledger, DiskReserve, DiskSpace, WriteMode};
+use crate::store::{self, Database, DiskReserve, DiskSpace, Ledger, WriteMode};
 use forecast::Forecast;
 
 /// How often it is looked.

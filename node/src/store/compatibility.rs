@@ -1,4 +1,4 @@
-//! That versions which are released open what this one has written.
+//! Checks that released versions can open what this version has written.
 
 use super::{Column, Ledger};
 use crate::consensus::LogStore;

@@ -1,4 +1,4 @@
-//! The data folder: whose it is, and that only one process uses it.
+//! The data directory: records its owner, and locks it against other processes.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};
@@ -106,7 +106,12 @@ impl DataDir {
     /// # Errors
     ///
     /// As [`Database::open`].
-    pub fn database(&self, store: Store, columns: &[Column], memory: &MemoryBudget) -> Result<Database, Error> {
+    pub fn database(
+        &self,
+        store: Store,
+        columns: &[Column],
+        memory: &MemoryBudget,
+    ) -> Result<Database, Error> {
         Database::open(&self.path.join(store.name()), columns, memory)
     }
 

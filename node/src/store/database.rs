@@ -1,4 +1,4 @@
-//! One RocksDB: named columns, reads of the present state or of a fixed view.
+//! One RocksDB database: named columns, and reads of the current state or of a snapshot.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use rocksdb::{
 };
 
 use super::write_batch::WriteOp;
-use super::{Durability, Error, WriteOps, Sink, torn_writes};
+use super::{Durability, Error, Sink, WriteOps, torn_writes};
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 
@@ -129,7 +129,11 @@ impl Database {
     /// # Errors
     ///
     /// As [`Database::open`].
-    pub(super) fn open_up_to_damage(path: &Path, columns: &[Column], memory: &MemoryBudget) -> Result<Self, Error> {
+    pub(super) fn open_up_to_damage(
+        path: &Path,
+        columns: &[Column],
+        memory: &MemoryBudget,
+    ) -> Result<Self, Error> {
         torn_writes::mark(path).map_err(|error| Error::io(path, &error))?;
         Self::open_with(DBRecoveryMode::PointInTime, path, columns, memory)
     }
@@ -421,7 +425,11 @@ impl Inner {
 }
 
 impl Sink for Database {
-    fn write(&mut self, ops: &mut dyn Iterator<Item = &WriteOps>, durability: Durability) -> Result<(), Error> {
+    fn write(
+        &mut self,
+        ops: &mut dyn Iterator<Item = &WriteOps>,
+        durability: Durability,
+    ) -> Result<(), Error> {
         let mut batch = WriteBatch::default();
         // Before all else, where it is looked for.
         batch.put_log_data(self.0.stamp);

@@ -1,7 +1,7 @@
-//! Room that a node keeps for itself on its disk: a file, given back while its databases are opened, where there is no other room.
+//! Reserved disk space: a file that is released while the databases open on a full disk.
 //!
-//! Whatever fills the disk, a log of another program for instance, can't take that. Once the databases are open, the node takes it again at once. So
-//! what was stored can be read on a disk that is full, however often the node is started.
+//! Whatever fills the disk, such as another program's log, cannot use this space. The server reclaims it as soon as the
+//! databases are open. So stored data stays readable on a full disk, across any number of restarts.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,13 +1,13 @@
-//! Erasing from the ledger's files what retention has dropped.
+//! Erases data that retention has deleted from the ledger's files.
 //!
-//! Dropping an exchange's signed bytes only writes a newer version of its record. The older version stays in RocksDB's
-//! files, and so do the X.509 certificates, which records share ([`packed_exchange`]).
+//! Deleting an exchange's signed evidence only writes a newer version of its record. The older version stays in
+//! RocksDB's files, and so do the X.509 certificates, which records share ([`packed_exchange`]).
 //!
 //! # Specification
 //!
-//! Certificates are collected by mark and sweep, [`CANDIDATES`] at a time. All of them start as unused; a scan of the
-//! records and every concurrent commit take out those that they use; the rest is deleted while commits pause. Then the
-//! columns are compacted.
+//! Certificates are collected by mark and sweep, [`CANDIDATES`] at a time. All start as unused; a scan of the records
+//! and every concurrent commit mark those in use; the rest are deleted while commits pause. Then the columns are
+//! compacted.
 //!
 //! # Guarantees
 //!
@@ -19,7 +19,7 @@ use std::collections::HashSet;
 use fairpost_proto::ids::{Digest, Timestamp};
 
 use super::ledger::{CERTIFICATES, EARLIER, EXCHANGES, META, parse};
-use super::{Column, Database, Durability, Error, Ledger, WriteOps, WriteMode, packed_exchange};
+use super::{Column, Database, Durability, Error, Ledger, WriteMode, WriteOps, packed_exchange};
 use crate::ledger::Exchange;
 
 /// How many certificates one scan of the records decides about: about 35 MB of memory.
@@ -79,7 +79,9 @@ impl Ledger {
     pub(super) fn keep_certificates_of(&self, exchanges: &[Exchange]) {
         let mut unused = self.unused();
         if !unused.is_empty() {
-            for (digest, _) in exchanges.iter().flat_map(|exchange| packed_exchange::pack(exchange).certificates) {
+            for (digest, _) in
+                exchanges.iter().flat_map(|exchange| packed_exchange::pack(exchange).certificates)
+            {
                 unused.remove(&digest);
             }
         }
@@ -161,13 +163,14 @@ mod tests {
 
     use super::*;
     use crate::ledger::apply;
-    use crate::store::{DataDir, LedgerLocation, DataDirOwner, MemoryBudget};
+    use crate::store::{DataDir, DataDirOwner, LedgerLocation, MemoryBudget};
     use crate::testing::{World, after};
 
     fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
         let identity = DataDirOwner { node: "alpha".into(), cluster: world.view.cluster() };
         let folder = Arc::new(DataDir::open(folder.path(), &identity).unwrap());
-        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))).unwrap()
+        Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
+            .unwrap()
     }
 
     /// Decides exchange `number` at ten times as many seconds.

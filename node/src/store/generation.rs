@@ -1,18 +1,20 @@
-//! The ledger's database, and another one beside it that a snapshot is written to, until it takes its place.
+//! Atomically replaces the ledger's database with one built from a snapshot.
 //!
 //! # Specification
 //!
-//! A **generation** is one database of the ledger. The first lies in `ledger`, later ones in `ledger-2` and so on;
-//! `ledger.json` says which of them is the ledger (without that file, the first). A snapshot goes into a new generation.
-//! Once it is whole and synced, `ledger.json` is replaced, and with that it is the ledger.
+//! A **generation** is one database of the ledger. The first is in `ledger`, later ones in `ledger-2` and so on.
+//! `ledger.json` names the current one; without that file it is the first. A snapshot is written to a new generation,
+//! which becomes current when it is complete and synced and `ledger.json` is replaced.
 //!
 //! # Guarantees
 //!
-//! - After a crash at any moment the ledger is the old one or the new one, as a whole ([`StagingGeneration::install`]; test
+//! - After a crash at any moment, the ledger is entirely the old one or entirely the new one
+//!   ([`StagingGeneration::install`]; test
 //!   `a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_the_new_one`).
-//! - A snapshot takes the ledger's place only if it has, in the same places, what came from the log while it was on its way
-//!   ([`ReadyGeneration::check`]; `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
-//! - What is not the ledger is removed: at the start, and when its last reader is gone ([`Generation`]).
+//! - A snapshot is installed only if it agrees with the entries applied during its transfer
+//!   ([`ReadyGeneration::check`];
+//!   `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
+//! - Other generations are removed at start-up, and when their last reader is gone ([`Generation`]).
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -31,7 +33,10 @@ use super::ledger::{
     MEMBERSHIP, META, POSITION, STATE, TAKEN, TOKENS, VOUCHERS, block, progress, put_block, put_exchange,
     put_nodes,
 };
-use super::{Column, Database, Durability, Error, DataDir, Handle, Ledger, MemoryBudget, WriteOps, Order, Store, Writer};
+use super::{
+    Column, DataDir, Database, Durability, Error, Handle, Ledger, MemoryBudget, Order, Store, WriteOps,
+    Writer,
+};
 use crate::ledger::{Exchange, Progress, State, VerifiedBlock};
 
 /// How many bytes of a snapshot are written at once.
@@ -115,7 +120,8 @@ impl Drop for Leftover {
         if self.0.load(Ordering::SeqCst)
             && let Err(error) = std::fs::remove_dir_all(&self.1)
         {
-            warn!(path = %self.1.display(), %error, "failed to remove an unused ledger database; will retry at the next start");
+            warn!(path = %self.1.display(), %error, "failed to remove an unused ledger database; will retry at \
+                the next start");
         }
     }
 }
@@ -345,6 +351,9 @@ mod tests {
         ledger.write(ops, Durability::Synced).await.unwrap();
         drop(ledger);
         let refused = Ledger::open(home).map(drop).unwrap_err();
-        assert!(refused.to_string().contains("applied up to entry 0, but has blocks up to entry 1"), "{refused}");
+        assert!(
+            refused.to_string().contains("applied up to entry 0, but has blocks up to entry 1"),
+            "{refused}"
+        );
     }
 }

@@ -41,7 +41,7 @@ use fairpost_proto::trust::Trust;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::{Column, Database, Durability, Error, IdPage, MemoryBudget, WriteOps, Order, Sink as _};
+use super::{Column, Database, Durability, Error, IdPage, MemoryBudget, Order, Sink as _, WriteOps};
 pub use import::AppendMode;
 
 const ENTRIES: Column = Column::unfiltered("entries");
@@ -262,7 +262,9 @@ impl History {
         let Some(bytes) = self.0.database.get(ENTRIES, key(epoch, sequence))? else { return Ok(None) };
         match Record::parse(&bytes).map_err(|error| self.corrupt(error))? {
             Record::Entry(entry) => Ok(Some(entry)),
-            _ => Err(self.corrupt(format!("the record of entry {sequence} of epoch {epoch} is not an entry"))),
+            _ => {
+                Err(self.corrupt(format!("the record of entry {sequence} of epoch {epoch} is not an entry")))
+            }
         }
     }
 
@@ -296,7 +298,8 @@ impl History {
         let mut frontier = Frontier::new();
         if stored > 0 {
             let Some(bytes) = self.0.database.get(FRONTIERS, key(epoch, stored))? else { return Ok(None) };
-            let (size, nodes) = bytes.split_first_chunk().ok_or_else(|| self.corrupt("a truncated Merkle tree frontier"))?;
+            let (size, nodes) =
+                bytes.split_first_chunk().ok_or_else(|| self.corrupt("a truncated Merkle tree frontier"))?;
             let nodes = nodes.as_chunks().0.iter().copied().map(Digest::new).collect();
             let parsed = Frontier::from_parts(u64::from_be_bytes(*size), nodes);
             frontier = parsed.map_err(|error| self.corrupt(error))?;

@@ -1,4 +1,4 @@
-//! Going through all exchanges of a column, page by page.
+//! Paginated iteration over the exchange IDs of a column.
 
 use std::io;
 

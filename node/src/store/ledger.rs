@@ -1,15 +1,15 @@
-//! The ledger's records on disk: exchanges, blocks, the evidence log's nodes, tokens, and where the ledger stands.
+//! The ledger on disk: exchanges, blocks, Merkle tree nodes, tokens, and the applied position.
 //!
 //! # Relies on
 //!
-//! Writes here need no sync of their own: all but the tokens is a function of Raft's log, which is synced, and the
-//! position up to which it was applied is written in the same batch as its effects.
+//! Writes here need no sync: everything but the tokens is derived from the Raft log, which is synced, and the applied
+//! position is written in the same batch as its effects.
 //!
 //! # Guarantees
 //!
-//! After a crash the ledger stands after some entry as a whole, and Raft applies again from there
-//! ([`Ledger::commit`]). So it does where what was written last is damaged. But of a snapshot a beginning is no ledger, and does not
-//! open ([`Ledger::open`]; `the_beginning_of_a_snapshot_is_no_ledger`).
+//! After a crash the ledger is at an entry boundary, and Raft replays from there ([`Ledger::commit`]). That is also
+//! true if the last write is damaged. A partial snapshot is not a valid ledger, and fails to open ([`Ledger::open`];
+//! `the_beginning_of_a_snapshot_is_no_ledger`).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -28,9 +28,14 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::generation::Generation;
 use super::revocations::{self, RevokedCertificates};
-use super::{Column, Database, Durability, Error, LedgerLocation, WriteOps, Order, StagingGeneration, WriteMode, packed_exchange};
+use super::{
+    Column, Database, Durability, Error, LedgerLocation, Order, StagingGeneration, WriteMode, WriteOps,
+    packed_exchange,
+};
 use crate::host::background::Pace;
-use crate::ledger::{AppliedEntry, Block, Exchange, Exchanges, LedgerPosition, Progress, ExchangeStatus, State, EpochOwnership};
+use crate::ledger::{
+    AppliedEntry, Block, EpochOwnership, Exchange, ExchangeStatus, Exchanges, LedgerPosition, Progress, State,
+};
 
 /// Each exchange as its last round has it.
 pub(super) const EXCHANGES: Column = Column::new("exchanges");
@@ -259,7 +264,8 @@ impl Ledger {
         self.0.edition.load(Ordering::SeqCst)
     }
 
-    /// The votes of a quorum on that entry, as [`StagingGeneration::put_checkpoint_votes`] was given them; none if it was given none.
+    /// The votes of a quorum on that entry, as [`StagingGeneration::put_checkpoint_votes`] was given them; none if it
+    /// was given none.
     pub fn checkpoint_votes(&self) -> Result<Option<Vec<u8>>, Error> {
         self.generation().database.get(META, VOUCHERS)
     }
@@ -717,7 +723,11 @@ pub(super) fn put_nodes(ops: &mut WriteOps, nodes: &[(u8, u64, Digest)]) {
 
 /// Puts an exchange as its last round has it. How the round before had it stays, beside it; that must be in the database
 /// already.
-pub(super) fn put_exchange(ops: &mut WriteOps, database: &Database, exchange: &Exchange) -> Result<(), Error> {
+pub(super) fn put_exchange(
+    ops: &mut WriteOps,
+    database: &Database,
+    exchange: &Exchange,
+) -> Result<(), Error> {
     let Leaf { exchange: id, round, .. } = exchange.leaf;
     if round > Round::FIRST
         && let Some(record) = database.get(EXCHANGES, id.as_bytes())?

@@ -1,13 +1,13 @@
-//! The metrics of the store: histograms of seconds, and how full the disk is.
+//! The store's metrics: write latency and disk usage.
 //!
-//! | name | counts |
+//! | name | measures |
 //! |---|---|
 //! | `fairpost_log_fsync_seconds` | one synced batch to the Raft log: entries and votes |
 //! | `fairpost_ledger_write_seconds` | one batch to the ledger, synced or not |
 //! | `fairpost_witness_fsync_seconds` | one synced batch to the witness store |
-//! | `fairpost_disk_free_bytes`, `fairpost_disk_size_bytes` | the file system of the data folder |
+//! | `fairpost_disk_free_bytes`, `fairpost_disk_size_bytes` | the file system of the data directory |
 //!
-//! Every receipt waits for the first and the last of them on several nodes: a slow disk shows here first.
+//! Every receipt waits for both syncs on several servers, so a slow disk shows here first.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,73 +1,73 @@
-//! What a node keeps on disk: one data folder with three RocksDB databases, each written by one thread.
+//! Persistent storage: one data directory with three RocksDB databases, each written by one thread.
 //!
 //! # Specification
 //!
-//! - [`DataDir`] is the data folder. It belongs to one node of one cluster, and to one process at a time.
-//! - [`Database`] is one RocksDB with named columns. `log` holds Raft's entries and vote, `ledger` all that is
-//!   replicated, `witness` all that this node has signed or promised. They are separate so that each is synced
-//!   for its own reasons only, and so that Raft can never rewrite what this node has signed.
-//! - [`Writer`] is the only one who writes to a database: it drains its queue into one batch, syncs once if
-//!   anything in it asked for that, and only then answers, in order.
+//! - [`DataDir`] is the data directory. It belongs to one member of one cluster, and to one process at a time.
+//! - [`Database`] is one RocksDB with named columns. `log` has Raft's entries and vote, `ledger` the replicated state,
+//!   and `witness` everything that this server has signed or promised. They are separate so that each is synced
+//!   independently, and so that Raft can never overwrite what this server has signed.
+//! - [`Writer`] is a database's only writer, and does group commit: it drains its queue into one batch, syncs once if
+//!   any write requires it, and then responds in order.
 //!
-//! Nothing outside this module names RocksDB.
+//! No other module uses RocksDB directly.
 //!
 //! # Relies on
 //!
-//! - Whoever writes to `log` or `witness` asks for [`Durability::Synced`]: of two records that are not on disk yet, the second could be there
-//!   after a power cut without the first, which looks like damage.
-//! - A file system that keeps what `fsync` has confirmed, and a lock (`flock`) that ends with the process.
+//! - All writes to `log` and `witness` use [`Durability::Synced`]. Of two unsynced records, only the second might
+//!   survive a power cut, which would look like corruption.
+//! - A file system that honours `fsync`, and a lock (`flock`) that ends with the process.
 //!
 //! # Guarantees
 //!
-//! - What was answered as [`Durability::Synced`] survives a crash of process or machine ([`Writer::start`];
-//!   `consensus::log_store` is killed over and over for it).
-//! - The operations of one [`WriteOps`] are on disk together or not at all ([`Database`]).
-//! - A database opens without what a power cut kept from being written to its end, which was never answered as synced
-//!   ([`Database::open`], test `a_last_record_of_which_pages_were_never_written_is_dropped`). Records that are missing before
-//!   others of the same file are not passed over (test `records_that_are_missing_before_others_are_told_and_not_skipped`), and nothing that
-//!   others sent is taken for a record (test `what_looks_like_a_record_in_what_others_sent_is_none`).
+//! - A write acknowledged as [`Durability::Synced`] survives a crash of the process or machine ([`Writer::start`]; the
+//!   tests of `consensus::log_store` kill it repeatedly).
+//! - The operations of one [`WriteOps`] are atomic ([`Database`]).
+//! - A database opens without a torn last record, which was never acknowledged ([`Database::open`], test
+//!   `a_last_record_of_which_pages_were_never_written_is_dropped`). A gap before later records of the same file is an
+//!   error (test `records_that_are_missing_before_others_are_told_and_not_skipped`), and untrusted payload is never
+//!   mistaken for a record (test `what_looks_like_a_record_in_what_others_sent_is_none`).
 //! - After one failed write nothing more is written ([`Writer::start`], test
 //!   `after_a_failed_write_nothing_more_is_written`).
-//! - A folder that belongs to another node, cluster or process is left as it was ([`DataDir::open`]).
-//! - On a disk that is full the databases open in the room that was kept for that ([`DiskReserve`]), and what can be done without is not written
+//! - A directory that belongs to another member, cluster or process is not modified ([`DataDir::open`]).
+//! - On a full disk the databases open in reserved space ([`DiskReserve`]), and inessential writes are skipped
 //!   ([`Ledger::has_room`]).
-//! - Memory for blocks and write buffers is bounded, whatever lies on disk ([`MemoryBudget`]).
+//! - Block cache and write buffers are bounded, whatever the size of the data ([`MemoryBudget`]).
 
 mod archive;
 #[cfg(test)]
 mod compatibility;
+mod data_dir;
 mod database;
+mod disk_reserve;
 mod erasure;
 mod error;
-mod search;
-mod data_dir;
 mod generation;
 mod history;
 mod id_pages;
 mod ledger;
 pub mod metrics;
-mod write_batch;
 mod packed_exchange;
 mod proof_watermark;
-mod disk_reserve;
 mod revocations;
+mod search;
 mod torn_writes;
 mod undo;
+mod write_batch;
 mod writer;
 
 pub use archive::Archive;
+pub use data_dir::{DataDir, DataDirOwner};
 pub use database::{Column, Database, Entries, KeyValue, MemoryBudget, Order, View};
+pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
 pub use erasure::Erasure;
 pub use error::Error;
-pub use data_dir::{DataDir, DataDirOwner};
 pub use generation::{LedgerLocation, ReadyGeneration, StagingGeneration};
-pub use history::{AppendMode, Completeness, EpochState, History, StoredLeaf, LoggedEntry};
+pub use history::{AppendMode, Completeness, EpochState, History, LoggedEntry, StoredLeaf};
 pub use id_pages::IdPage;
 pub use ledger::{Ledger, Record, Records, RetentionProgress, VerifiedToken};
-pub use write_batch::WriteOps;
 #[cfg(test)]
 pub(crate) use packed_exchange::pack;
-pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};
+pub use write_batch::WriteOps;
 pub(crate) use writer::Sink;
 pub use writer::{Durability, Handle, Writer};
 

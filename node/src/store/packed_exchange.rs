@@ -1,21 +1,21 @@
-//! How an exchange lies on disk: what can be told from elsewhere is left out.
+//! The compact on-disk format of an exchange, which omits whatever can be derived.
 //!
 //! # Specification
 //!
-//! A record is CBOR: round, verdict, time, sequence, place; then either NRO and evidence, in parts, or, once they were
-//! dropped, their digests and when that was. Left out are
+//! A record is CBOR: round, verdict, time, sequence number and position; then either the NRO and evidence, in parts,
+//! or, after their deletion, their digests and the time of deletion. It omits
 //!
-//! - the exchange's id, which is the key;
-//! - the leaf's digests while the bytes that they are of are here;
-//! - certificates: a person's stands in each of its messages, and lies once in a column of its own, by its SHA-256. In
-//!   its place is the digest.
+//! - the exchange's ID, which is the key;
+//! - the leaf's digests, while the data that they cover is present;
+//! - X.509 certificates, which recur in each of a person's messages. Each is stored once in a separate column under its
+//!   SHA-256, and replaced by that digest.
 //!
-//! What is taken for a certificate is a CBOR byte string of 256 bytes or more that is just one DER sequence. That needs
-//! no trust in whoever signed it: whatever is taken out is put back byte for byte.
+//! Any CBOR byte string of at least 256 bytes that is exactly one DER sequence is treated as a certificate. This needs
+//! no trust in the signer, because whatever is extracted is restored byte for byte.
 //!
 //! # Guarantees
 //!
-//! An exchange comes back as it was written ([`unpack`]; test `whatever_the_bytes_they_come_back`).
+//! An exchange reads back exactly as it was written ([`unpack`]; test `whatever_the_bytes_they_come_back`).
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose;

@@ -1,12 +1,13 @@
-//! Up to which entry every verdict can be proved from here alone, as [`crate::witness::token_replication`] has found.
+//! The watermark up to which this server can prove every verdict alone, as found by
+//! [`crate::witness::token_replication`].
 //!
-//! Beside the entry's sequence stands the history that the ledger had before it. Version 0.1.0 does not know of this: a node that went back to it may
-//! have taken entries back and got others in their places, and then it is found out anew.
+//! The entry's sequence number is stored with the ledger's preceding history digest. Version 0.1.0 ignores the
+//! watermark, so during a downgrade entries may be replaced; the watermark is then recomputed.
 
 use fairpost_proto::ids::Digest;
 
 use super::ledger::{META, block};
-use super::{Database, Durability, Error, Ledger, WriteOps, WriteMode};
+use super::{Database, Durability, Error, Ledger, WriteMode, WriteOps};
 
 const PROVED: &[u8] = b"proved";
 
@@ -54,7 +55,7 @@ mod tests {
 
     use super::*;
     use crate::ledger::apply;
-    use crate::store::{DataDir, LedgerLocation, DataDirOwner, MemoryBudget};
+    use crate::store::{DataDir, DataDirOwner, LedgerLocation, MemoryBudget};
     use crate::testing::{World, after};
 
     /// The ledger gets an entry that decides this exchange.
@@ -72,7 +73,8 @@ mod tests {
         let owner = DataDirOwner { node: "n1".into(), cluster: world.view.cluster() };
         let folder = Arc::new(DataDir::open(folder.path(), &owner).unwrap());
         let ledger =
-            Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))).unwrap();
+            Ledger::open(LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
+                .unwrap();
         for number in 1..=3 {
             order(&ledger, &world, number).await;
         }

@@ -1,4 +1,4 @@
-//! The certificates that count no more, and how each was revoked.
+//! The revoked certificates, and the revocation of each.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use parking_lot::RwLock;
 
 use super::ledger::META;
-use super::{Database, Error, WriteOps, Order};
+use super::{Database, Error, Order, WriteOps};
 
 /// Before the SHA-256 of a certificate: how it was revoked.
 const REVOKED: &[u8] = b"revoked ";

@@ -1,4 +1,4 @@
-//! Finding entries of the ledger by what they say.
+//! Searches the ledger's entries by content.
 
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::leaf::Round;

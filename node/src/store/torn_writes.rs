@@ -1,33 +1,38 @@
-//! Logs that RocksDB writes ahead of its tables, as a power cut or a bad disk leaves them.
+//! Detects torn writes and gaps in RocksDB's write-ahead logs after a power cut or disk fault.
 //!
 //! # Specification
 //!
-//! After a power cut a file can have its full length, and zeros where pages of its last record were never written. To RocksDB that is
-//! damage like any other. Nobody was told that this record was saved, so it is cut off ([`cut`]), if
+//! After a power cut a file can have its full length, with zeros where pages of its last record were never written.
+//! RocksDB treats that as corruption. The record was never acknowledged, so it is truncated ([`cut`]) if
 //!
-//! - a whole sector of it is zeros, or what it has of its first or last one, which must be long enough that no checksum is it by chance, and
-//! - no other record begins behind it: that one may have been synced, and this one with it.
+//! - a whole sector of it is zeros, or its part of the first or last sector is, and is too long to be a checksum that
+//!   is zero by chance; and
+//! - no other record begins after it, since that one may have been synced, and this one with it.
 //!
-//! Where a record should begin and there are zeros, RocksDB passes over the rest of the block without a word. If the next block begins with
-//! a record, it goes on from there, and those in between are missing. The same goes for a record that says to go beyond the end of the file.
-//! So this is looked for before a database is opened: [`hole`] finds it, and [`mark`] has RocksDB see damage where there are zeros.
-//! An older log that has only lost its end is not looked for: RocksDB knows how long those are that it has synced.
+//! If RocksDB finds zeros where a record should begin, it silently skips the rest of the block. If the next block
+//! begins with a record, it continues there and loses those in between. The same happens with a record whose length
+//! exceeds the file. So logs are checked before a database is opened: [`hole`] finds such a gap, and [`mark`] makes
+//! RocksDB report it as corruption. An older log that has only lost its end needs no check, because RocksDB knows the
+//! length of synced logs.
 //!
-//! What is stored came from others, who may have put what looks like a record into it. So each record begins with the **stamp** of its database:
-//! random bytes, which lie in a file beside the logs and are never sent. Wherever they stand, a record has begun. A database that has no such file,
-//! since it was made before there were any, gets one as soon as it is open: by then none of its logs is needed any more. Until then whatever looks
-//! like a record counts as one, for it is worse to drop what was acknowledged than not to start.
+//! Stored data is untrusted, and may contain bytes that look like a record. So each record begins with its database's
+//! **stamp**: random bytes that are kept in a file next to the logs and never sent. The stamp marks the start of a
+//! record. An older database without that file gets one once it is open and its logs are no longer needed. Until then
+//! anything that looks like a record counts as one, because refusing to start is better than dropping an acknowledged
+//! write.
 //!
-//! The log is made of blocks of 32 KiB. A record is one fragment, or several, of which none goes beyond the end of its block. A fragment is
-//! a checksum of what follows the length (CRC-32C, masked; 4 bytes), the length of its content (2 bytes), its type (1 byte) and its content;
-//! numbers are little-endian. Where a block has no room for these 7 bytes, its rest is left empty. What a record holds is a batch of changes: the
-//! number of the first one (8 bytes), how many there are (4 bytes), and then, with a type and a length (2 bytes), the stamp.
+//! A log consists of 32 KiB blocks. A record is one or more fragments, none of which crosses a block boundary. A
+//! fragment is a checksum of what follows the length (CRC-32C, masked; 4 bytes), the content's length (2 bytes), its
+//! type (1 byte) and its content; numbers are little-endian. If a block has no space for these 7 bytes, its rest is
+//! empty. A record contains a write batch: the first sequence number (8 bytes), the count (4 bytes), and then, after a
+//! type and a length (2 bytes), the stamp.
 //!
 //! # Relies on
 //!
-//! - In the databases whose records are cut off each write is synced before the next one: only the last record can be torn.
-//! - All that is written begins with the stamp. RocksDB itself writes at most one record into a log, without any change, as its first.
-//! - Nobody else has the database open, which the lock of its folder sees to.
+//! - In the databases that are truncated this way, each write is synced before the next, so only the last record can be
+//!   torn.
+//! - Every write begins with the stamp. RocksDB itself writes at most one record to a log: an empty first one.
+//! - No other process has the database open, which the directory lock ensures.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -102,8 +107,10 @@ pub(super) fn hole(path: &Path, stamp: Option<RecordMarker>) -> io::Result<Optio
         let log = read(&path)?;
         let (end, _) = ends(&log);
         if is_followed(&log, end, stamp) {
-            let reason =
-                format!("{} has an incomplete record at byte {end}, followed by other records", path.display());
+            let reason = format!(
+                "{} has an incomplete record at byte {end}, followed by other records",
+                path.display()
+            );
             return Ok(Some(reason));
         }
     }

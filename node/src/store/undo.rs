@@ -1,4 +1,4 @@
-//! Undoing the ledger's last entries, of a node that goes back ([`crate::recovery::fork`]).
+//! Undoes the ledger's last entries when a fork is truncated ([`crate::recovery::fork`]).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use fairpost_proto::leaf::Round;
 use super::ledger::{
     BLOCKS, DROPPED, EARLIER, EXCHANGES, MEMBERSHIP, META, POSITION, STATE, TAKEN, VOUCHERS, state_at,
 };
-use super::{Durability, Error, Ledger, WriteOps, Order, proof_watermark, revocations};
+use super::{Durability, Error, Ledger, Order, WriteOps, proof_watermark, revocations};
 use crate::consensus::reset_numbering::ResetPosition;
 use crate::ledger::Block;
 

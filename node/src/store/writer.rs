@@ -1,20 +1,20 @@
-//! The one thread that writes a database.
+//! The single thread that writes a database, with group commit.
 //!
 //! # Specification
 //!
-//! The thread takes what is queued, up to [`BATCH_BYTES`], as one batch; writes it; syncs it if one of the
-//! writes asked for that; then answers each write, in the order of the queue. Many writers so share one sync.
+//! The thread takes up to [`BATCH_BYTES`] from its queue, writes them as one batch, syncs if any write requires it, and
+//! then responds to each write in order. Many writers thus share one sync.
 //!
-//! A write that fails leaves the disk in a state nobody can vouch for (after a failed `fsync` the kernel may
-//! have dropped the pages), so there is no second try: it and all that is queued fail with the same error, all
-//! later writes are refused with it, and `on_fatal` is told, which stops the node.
+//! A failed write leaves the disk in an unknown state (after a failed `fsync` the kernel may have dropped the pages),
+//! so it is not retried. It and all queued and later writes fail with the same error, and `on_fatal` is called, which
+//! stops the server.
 //!
 //! # Guarantees
 //!
-//! - An answer comes after the write, and after the sync if one was asked for (`run`; test
+//! - A response follows the write, and the sync if one was requested (`run`; test
 //!   `nothing_is_answered_before_it_is_written_and_synced`).
-//! - Answers come in the order of the queue (same test), and each write is answered once, unless the writer's
-//!   thread itself breaks down, which `on_fatal` is told.
+//! - Responses are in queue order (same test), and each write gets exactly one, unless the thread itself fails, which
+//!   calls `on_fatal`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, mpsc as std_mpsc};
@@ -24,7 +24,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Database, Error, WriteOps, Store, metrics};
+use super::{Database, Error, Store, WriteOps, metrics};
 
 /// How many writes may wait; whoever comes next waits for a place.
 const QUEUE: usize = 1024;
@@ -43,7 +43,11 @@ pub enum Durability {
 /// Where a writer's batches go: a database, or in tests a disk that is slow or broken.
 pub(crate) trait Sink: Send + 'static {
     /// Makes all changes together, in order, and syncs them if `durability` says so.
-    fn write(&mut self, ops: &mut dyn Iterator<Item = &WriteOps>, durability: Durability) -> Result<(), Error>;
+    fn write(
+        &mut self,
+        ops: &mut dyn Iterator<Item = &WriteOps>,
+        durability: Durability,
+    ) -> Result<(), Error>;
 
     /// Syncs all that was written.
     fn flush(&mut self) -> Result<(), Error>;
@@ -379,7 +383,11 @@ mod tests {
     async fn a_panic_in_an_answer_stops_the_node_too() {
         let bench = bench();
         bench.leave.send(Ok(())).unwrap();
-        bench.handle.write_then(WriteOps::new(), Durability::Buffered, |_| panic!("on purpose")).await.unwrap();
+        bench
+            .handle
+            .write_then(WriteOps::new(), Durability::Buffered, |_| panic!("on purpose"))
+            .await
+            .unwrap();
         let broken = Error::Panicked { store: "log" };
         assert_eq!(bench.thread.join().unwrap(), Err(broken.clone()));
         assert_eq!(*bench.fatal.lock(), Some(broken.clone()));

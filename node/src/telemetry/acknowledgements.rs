@@ -1,6 +1,7 @@
-//! Alarms of which operators have told this node that they know: kept in its data folder, and told to whoever asks how it is.
+//! The alarms that operators have acknowledged on this server. They are stored in its data directory, and reported with
+//! its status.
 //!
-//! What counts is what several members tell ([`super::assess::Acknowledgement`]).
+//! An acknowledgement takes effect only when several members report it ([`super::assess::Acknowledgement`]).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,7 +64,8 @@ impl Acknowledgements {
         }
         let path = data.join(FILE);
         let kept = read(&path).unwrap_or_else(|problem| {
-            warn!(path = %path.display(), problem, "failed to read the alarm acknowledgements: acknowledge the alarms again");
+            warn!(path = %path.display(), problem, "failed to read the alarm acknowledgements: acknowledge the \
+                alarms again");
             vec![]
         });
         for Acknowledgement { member, alarm, until_millis, .. } in &kept {

@@ -1,4 +1,4 @@
-//! Whether this node would answer a request: a leader is known, Raft lives, the share works, the disk takes writes.
+//! Readiness: a leader is known, Raft is running, the key share works, and the disk accepts writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,8 +17,8 @@ use tracing::{info, warn};
 
 use super::LocalStatus;
 use crate::contact::RequestCoordinator;
-use crate::host::ticker;
 use crate::host::systemd_notify::SystemdNotifier;
+use crate::host::ticker;
 
 /// How often it is looked at while all is right. A change of leader or a drain is seen at once.
 const EVERY: Duration = Duration::from_secs(1);
@@ -146,13 +146,15 @@ impl Service {
     async fn look(&self, disk: Option<String>) -> (Option<String>, Vec<Check>) {
         let RequestCoordinator { consensus, witness, drain, .. } = &self.own.contact;
         let raft = (!consensus.is_healthy().await).then(|| {
-            "Raft does not answer: either it has stopped (see this server's log), or it is blocked on a hung disk".to_owned()
+            "Raft does not answer: either it has stopped (see this server's log), or it is blocked on \
+             a hung disk"
+                .to_owned()
         });
         let leader = match consensus.leader() {
             None => Some("no leader is known"),
-            Some(_) if consensus.leads_without_quorum() => {
-                Some("this server is the leader, but no majority answers it: the others may follow another leader")
-            }
+            Some(_) if consensus.leads_without_quorum() => Some(
+                "this server is the leader, but no majority answers it: the others may follow another leader",
+            ),
             Some(_) => None,
         };
         // What matters most comes first.

@@ -1,4 +1,4 @@
-//! How the node lives: whether it starts, waits for its key, takes part in its cluster or stops.
+//! The server's lifecycle stage: starting, waiting for its key, running or stopping.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,8 +7,8 @@ use fairpost_proto::view::View;
 use tokio::sync::Mutex;
 
 use super::assess::{Answer, Probe, Report};
-use super::members::{self, Members};
 use super::local_status::LocalStatus;
+use super::members::{self, Members};
 use super::verdicts;
 use crate::host::clock;
 use crate::telemetry::health::Check;

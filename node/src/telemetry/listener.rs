@@ -1,12 +1,12 @@
-//! Plain HTTP for whoever is on this machine, so that nobody can make the node busy with it.
+//! A plain HTTP listener with strict limits, so that its clients cannot overload the server.
 //!
-//! A connection carries one request, because then one limit of time holds for all of it, whatever the client does.
+//! A connection carries only one request, so a single timeout covers it, whatever the client does.
 //!
 //! # Guarantees
 //!
-//! At most [`CONNECTIONS`] at once; the next ones wait in the system's queue. Each is one request, whose head comes within
-//! [`HEAD`] and has at most [`HEAD_BYTES`]; bodies are not read. After [`WHOLE`] a connection is cut, whatever it does
-//! (tests in tests/tests/page/hostile.rs).
+//! At most [`CONNECTIONS`] are open at once; others wait in the listen backlog. A request's head must arrive within
+//! [`HEAD`] and have at most [`HEAD_BYTES`]; bodies are not read. A connection is always closed after [`WHOLE`] (tests
+//! in tests/tests/page/hostile.rs).
 
 use std::convert::Infallible;
 use std::future::poll_fn;

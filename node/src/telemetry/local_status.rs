@@ -1,4 +1,4 @@
-//! How this node is, in its own words: what it answers to operators and members, and shows on its page.
+//! This server's own status, as reported to operators, to members and on its status page.
 
 use std::path::PathBuf;
 use std::time::Instant;

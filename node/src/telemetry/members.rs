@@ -1,9 +1,10 @@
-//! Asking the other members how they are, while somebody looks at this node's page.
+//! Polls the other members' status while somebody views this server's status page.
 //!
 //! # Guarantees
 //!
-//! However many look, members are asked once in [`FRESH`] at most, and never twice at once; who does not answer costs
-//! [`ANSWER_TIME`] (tests `many_who_look_cost_one_round`, `a_silent_member_is_waited_for_once`).
+//! However many viewers there are, members are polled at most once per [`FRESH`], and never concurrently. An
+//! unresponsive member costs [`ANSWER_TIME`] (tests `many_who_look_cost_one_round`,
+//! `a_silent_member_is_waited_for_once`).
 
 use std::future::Future;
 use std::time::{Duration, Instant};

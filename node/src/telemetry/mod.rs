@@ -1,4 +1,4 @@
-//! What a node shows of itself: one listener for plain HTTP, beside gRPC and separate from it.
+//! Metrics, health probes and the status page, on a plain HTTP listener that is separate from gRPC.
 //!
 //! # Specification
 //!
@@ -6,32 +6,32 @@
 //! |---|---|
 //! | `/metrics` | Prometheus' text format |
 //! | `/livez` | 200 as long as the process's runtime answers |
-//! | `/readyz` | 200, or 503 with the reason; `?verbose` lists what is looked at |
-//! | `/v1/status` | how this node is, as JSON: see docs/json.md |
-//! | `/` | the status page: how the cluster is, as this node sees it |
+//! | `/readyz` | 200, or 503 with the reason; `?verbose` lists the checks |
+//! | `/v1/status` | this server's status as JSON: see docs/json.md |
+//! | `/` | the status page: the cluster's health as seen by this server |
 //!
-//! It is there from the start of the process to its end: while the node waits for the key ceremony or for its peers,
-//! recovers, and where its share is closed; and it says which ([`Lifecycle`]).
+//! The listener runs for the whole life of the process, including while the server waits for the key ceremony or its
+//! peers, recovers, or has a locked key share. It reports the current stage ([`Lifecycle`]).
 //!
 //! # Guarantees
 //!
-//! It changes nothing and tells no secret: GET and HEAD only (`routes`). A connection is one request and lasts a few seconds
-//! at most; there are few at once (`listener`). Members are asked only while somebody looks (`members`).
+//! It is read-only and reveals no secret: GET and HEAD only (`routes`). Connections are few and short, with one request
+//! each (`listener`). Members are polled only while somebody views the page (`members`).
 //!
-//! Metrics themselves are described in one file beside each component.
+//! Each component defines its own metrics.
 
 pub(crate) mod acknowledgements;
 pub mod assess;
 pub mod health;
 mod lifecycle;
 mod listener;
-mod members;
 mod local_status;
+mod members;
 mod page;
 mod recorder;
 mod routes;
-mod verdicts;
 pub mod sampled_gauges;
+mod verdicts;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,14 +1,14 @@
-//! The recorder of all metrics: what the listener serves at `/metrics`, and what operators ask for over gRPC.
+//! The recorder of all metrics, served at `/metrics` and to operators over gRPC.
 //!
-//! Metrics themselves are described in one file beside each component.
+//! Each component defines its own metrics.
 //!
 //! # Guarantees
 //!
-//! Counters and histograms are those of the process. Gauges are those of the current epoch's engine, so none is left of
-//! a member that has gone (e2e test `one_process_and_port_serve_every_epoch`).
+//! Counters and histograms belong to the process. Gauges belong to the current epoch's engine, so none remains for a
+//! removed member (e2e test `one_process_and_port_serve_every_epoch`).
 //!
-//! Every `_seconds` metric is a histogram whose buckets only count up ([`BUCKETS`]), so that two looks at a node give the
-//! percentiles of the time between them (test `durations_are_counted_in_buckets`).
+//! Every `_seconds` metric is a histogram with cumulative buckets ([`BUCKETS`]), so two scrapes give the percentiles of
+//! the interval between them (test `durations_are_counted_in_buckets`).
 
 use std::sync::Arc;
 use std::time::Duration;

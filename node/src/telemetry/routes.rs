@@ -1,10 +1,10 @@
-//! What is served where, and to whom.
+//! The HTTP routes and their access rules.
 //!
 //! # Guarantees
 //!
 //! On loopback, a request must name a loopback address or `localhost` ([`host`]), which prevents DNS rebinding. The
-//! status page loads nothing, is shown in no frame and sends nothing anywhere ([`page::Document::policy`]). Nothing is
-//! cached.
+//! status page loads no external resource, cannot be framed, and sends no data elsewhere ([`page::Document::policy`]).
+//! Nothing is cached.
 
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -1,6 +1,6 @@
-//! What is not counted where it happens, but looked at: gauges, each second, and whom a leader hears.
+//! Gauges that are sampled every second, and the leader's monitoring of its followers.
 //!
-//! What a scrape costs must not depend on how expensive a value is to find: nothing is computed when somebody asks.
+//! Nothing is computed during a scrape, so its cost does not depend on how expensive a value is.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use super::LocalStatus;
 use crate::contact::RequestCoordinator;
 use crate::host::shutdown::halted;
-use crate::host::{ticker, clock, usage};
+use crate::host::{clock, ticker, usage};
 use crate::{ledger, store};
 
 /// How often it is looked.
@@ -156,7 +156,11 @@ fn ends(kind: &'static str, not_after: Option<Timestamp>) {
 pub fn describe() {
     describe_gauge!("fairpost_build_info", "Always 1; the label gives the running version.");
     gauge!("fairpost_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    describe_gauge!("fairpost_start_time_seconds", Unit::Seconds, "Start time of this process, as Unix time.");
+    describe_gauge!(
+        "fairpost_start_time_seconds",
+        Unit::Seconds,
+        "Start time of this process, as Unix time."
+    );
     static STARTED: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
     gauge!("fairpost_start_time_seconds")
         .set(STARTED.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
@@ -170,7 +174,10 @@ pub fn describe() {
         "1 if this server counts towards the quorum: it is ready, or would be if it were not drained."
     );
     gauge!("fairpost_signing").set(0.0);
-    describe_gauge!("fairpost_view_epoch", "Epoch (number of the cluster configuration) that this server is in.");
+    describe_gauge!(
+        "fairpost_view_epoch",
+        "Epoch (number of the cluster configuration) that this server is in."
+    );
     describe_gauge!(
         "fairpost_epoch_half_ended",
         "1 if this server has signed a new cluster configuration that too few other members have signed."
@@ -185,7 +192,10 @@ pub fn describe() {
         "1 if this server has not yet erased its key share of a superseded epoch."
     );
     describe_gauge!("fairpost_members", "Members in the current cluster configuration.");
-    describe_gauge!("fairpost_quorum", "Quorum size: how many members' votes and signature shares a verdict requires.");
+    describe_gauge!(
+        "fairpost_quorum",
+        "Quorum size: how many members' votes and signature shares a verdict requires."
+    );
     describe_gauge!(
         "fairpost_certificate_not_after_timestamp_seconds",
         Unit::Seconds,

@@ -1,6 +1,6 @@
-//! How many verdicts there were lately, by kind: counted as they come into this node's evidence log.
+//! Counts recent verdicts by kind, as they enter this server's evidence log.
 //!
-//! A verdict that a later round changed counts twice, as it has two leaves in the log.
+//! A verdict that a later round changed counts twice, because it has two leaves in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! The witness at work: it hands events to the `engine`, has what that decides on disk, and sends what follows.
+//! The witness's task: feeds events to the `engine`, syncs its decisions, and then sends the resulting messages.
 //!
-//! This is the only place where that order stands (`Actor::sync`). One task ([`Actor`]) takes the ledger's new entries, votes and acknowledgements as they come
-//! in, asks for those that are missing, states, and keeps what is handed over. Who asks the [`Handle`] uses the same engine, and changes nothing that has
-//! to be on disk.
+//! This order is enforced only here (`Actor::sync`). One task ([`Actor`]) processes new ledger entries, votes and
+//! acknowledgements, requests missing ones, gives statements, and stores certificate bundles. Callers of the [`Handle`]
+//! use the same engine, but change nothing that must be durable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,20 +28,21 @@ use tracing::{debug, error, info, warn};
 use super::bundle::CertificateBundle;
 use super::disk_inputs::{DiskInputs, Error, RaftLogAccess};
 use super::engine::{
-    AddVoteResult, Engine, Member, Message, ClockReading, PARTED_TIME, SignedHistory, ROUND_TIME, Report, VOTED_TOGETHER, Write,
+    AddVoteResult, ClockReading, Engine, Member, Message, PARTED_TIME, ROUND_TIME, Report, SignedHistory,
+    VOTED_TOGETHER, Write,
 };
+use super::fork_signals::ForkSignals;
 use super::handle::Handle;
 use super::inbox::{Inbox, Senders, inbox};
 use super::records::SigningState;
-use super::refusals::{SignatureKind, Refusals};
-use super::fork_signals::ForkSignals;
+use super::refusals::{Refusals, SignatureKind};
 use super::store::Store;
 use super::tally::ReceivedVote;
 use super::waiters::CertificateWaiters;
 use super::{blame, metrics};
-use crate::host::ticker;
-use crate::host::shutdown::halted;
 use crate::host::log_throttle::{LogThrottle, throttled};
+use crate::host::shutdown::halted;
+use crate::host::ticker;
 use crate::keys::KeySource;
 use crate::members::Members;
 use crate::store::Ledger;
@@ -177,7 +178,8 @@ impl Shared {
             }
             Report::LeafRefused { leaf, refusal } => throttled!(
                 self.reported, (own, "leaf") => warn,
-                exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "refusing to vote on a verdict"
+                exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "refusing to vote \
+                    on a verdict"
             ),
             Report::Fork { from, signer, sequence, ours, theirs } => throttled!(
                 self.reported, (from, "root") => error,
@@ -450,11 +452,19 @@ impl Actor {
         self.sync().await?;
         let stated = decided.and_then(|()| {
             let stated = self.shared.engine(|engine| engine.statement(&exchange, round))?;
-            stated.ok_or_else(|| Error::Closed("failed to store this server's statement for a new voting round".into()))
+            stated.ok_or_else(|| {
+                Error::Closed("failed to store this server's statement for a new voting round".into())
+            })
         });
         if let Err(Error::Refused(refusal)) = &stated {
             debug!(%exchange, %round, %refusal, "refusing to give a statement for a new voting round");
-            self.shared.refusals.add(SignatureKind::Statement, &exchange, round, refusal, (self.shared.clock)());
+            self.shared.refusals.add(
+                SignatureKind::Statement,
+                &exchange,
+                round,
+                refusal,
+                (self.shared.clock)(),
+            );
         }
         // Whoever asked may have given up.
         let _ = answer.send(stated);
@@ -485,7 +495,10 @@ impl Actor {
                 loop {
                     match members.newest(member).await {
                         Ok(newest) => return (member, newest),
-                        Err(problem) => debug!(member, problem, "rollback check: a member did not report this server's latest signature"),
+                        Err(problem) => debug!(
+                            member,
+                            problem, "rollback check: a member did not report this server's latest signature"
+                        ),
                     }
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(LONGEST);
@@ -535,6 +548,8 @@ pub fn announce(handle: &Handle) {
                  was not rolled back"
             );
         }
-        Some(reason) => warn!(reason, "the key share is unavailable: this server still answers, but does not sign"),
+        Some(reason) => {
+            warn!(reason, "the key share is unavailable: this server still answers, but does not sign")
+        }
     }
 }

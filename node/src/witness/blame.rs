@@ -1,31 +1,30 @@
-//! Blame: what members are known to have done that no honest member does, with what shows it.
+//! Blame: records of members' Byzantine behaviour, with the evidence.
 //!
 //! # Specification
 //!
-//! Two signatures of one member that contradict each other are made a proof of misconduct
-//! ([`fairpost_proto::misconduct`]), which convinces everybody. A share or a signature that does not hold is kept as it
-//! came; that it came from the member is known to this node alone, by the connection that the member's key opened. Nobody
-//! is blamed for what another says of it. An opening that does not hold is kept with the signed head of its entry
-//! (`round_validation`): that names the leader, whoever sent it.
+//! Two contradictory signatures of one member form a proof of misconduct ([`fairpost_proto::misconduct`]) that anybody
+//! can verify. An invalid share or signature is stored as received; only this server knows its sender, from the
+//! authenticated connection. Nobody is blamed on hearsay. An invalid round opening is stored with its entry's signed
+//! header (`round_validation`), which identifies the leader, whoever relayed it.
 //!
-//! Whoever is blamed for anything is asked last for shares ([`super::collect_shares`]), until an operator clears it; and whoever is convicted
-//! is not followed as leader either, nor believed when it suspects one ([`Handle::watch_convicted`]). Nothing else
-//! changes: what it signs goes on counting wherever the rules count it, because honest nodes learn of a misdeed at different
-//! times, or never, and must agree all the same.
+//! A blamed member is asked last for signature shares ([`super::collect_shares`]) until an operator clears it. A
+//! convicted member is also not followed as leader, and its suspicions are ignored ([`Handle::watch_convicted`]).
+//! Nothing else changes: its signatures still count, because honest servers learn of misbehaviour at different times,
+//! or never, and must still agree.
 //!
 //! # Relies on
 //!
-//! Whoever blames a member for bytes has them from that member, over a connection that proved its identity.
+//! A caller that blames a member for some data received it from that member over an authenticated connection.
 //!
 //! # Guarantees
 //!
-//! - A conviction was verified as a judge does before it is kept ([`Handle::convict`];
+//! - A proof of misconduct is fully verified before it is stored ([`Handle::convict`];
 //!   `votes_that_contradict_each_other_convict_and_others_do_not`).
-//! - Of each member and [`Kind`], one record: the first deed with its evidence, and a count; whatever comes, there are no
-//!   more (`a_flood_of_misdeeds_leaves_one_record_of_a_kind`).
-//! - A first deed and a clearing are written at once, synced. Counts are written once a second, if they have grown
-//!   ([`Service::run`]; `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
-//! - A contradiction counts once, however often it is seen among the last [`PLACES`].
+//! - There is one record per member and [`Kind`]: the first offence with its evidence, and a count
+//!   (`a_flood_of_misdeeds_leaves_one_record_of_a_kind`).
+//! - A first offence and a clearing are synced immediately. Changed counts are written once a second ([`Service::run`];
+//!   `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
+//! - A contradiction counts once, however often it recurs among the last [`PLACES`].
 
 mod record;
 
@@ -52,9 +51,9 @@ pub use record::{ClearedBlame, Kind, Record};
 use super::metrics;
 use super::store::blamed::Change;
 use super::store::{self, Store};
-use crate::host::ticker;
-use crate::host::shutdown::halted;
 use crate::host::log_throttle::{LogThrottle, throttled};
+use crate::host::shutdown::halted;
+use crate::host::ticker;
 
 /// How many contradictions are remembered, so that none counts twice.
 pub const PLACES: usize = 1024;
@@ -139,8 +138,11 @@ impl Service {
             let blamed = inner.is_blamed(index);
             metrics::blamed(&member.name, blamed);
             if blamed {
-                warn!(member = member.name, "a member is still blamed for earlier misbehaviour, and is asked last for \
-                    signature shares");
+                warn!(
+                    member = member.name,
+                    "a member is still blamed for earlier misbehaviour, and is asked last for \
+                    signature shares"
+                );
             }
         }
         Ok((Self(Arc::clone(&inner)), Handle(inner)))
@@ -254,7 +256,8 @@ impl Handle {
             records
         };
         let name = self.0.name(&member);
-        warn!(member = name, %by, records, "an operator cleared the blame against a member: it is treated normally again");
+        warn!(member = name, %by, records, "an operator cleared the blame against a member: it is treated \
+            normally again");
         metrics::blamed(&name, false);
         self.0.tell();
         self.flush().await?;
@@ -306,9 +309,19 @@ impl Handle {
             _ => metrics::invalid_vote(&member.name),
         }
         if blamed {
-            debug!(member = member.name, kind = kind.word(), subject, "a blamed member sent more invalid data");
+            debug!(
+                member = member.name,
+                kind = kind.word(),
+                subject,
+                "a blamed member sent more invalid data"
+            );
         } else {
-            warn!(member = member.name, kind = kind.word(), subject, "a member sent invalid data: it is blamed, and asked last for signature shares");
+            warn!(
+                member = member.name,
+                kind = kind.word(),
+                subject,
+                "a member sent invalid data: it is blamed, and asked last for signature shares"
+            );
         }
         self.0.keep(member.key_id(), kind, subject, bytes.to_vec());
     }

@@ -1,7 +1,7 @@
-//! Who has signed a log: for a node that takes it over from another.
+//! Checkpoints: establishes that a quorum signed a log, for a server that receives it in a snapshot.
 //!
-//! A vote names the log's size and root after an entry, whichever leaves it is for ([`fairpost_proto::vote`]). Its author
-//! has rebuilt that log from the first leaf on; so of `q` authors, at least `q - f` have done so honestly.
+//! A vote names the log's size and root after an entry, whichever leaves it is for ([`fairpost_proto::vote`]). Its
+//! author has rebuilt that log from the first leaf, so of `q` authors at least `q - f` have done so honestly.
 
 use std::collections::BTreeSet;
 

@@ -1,32 +1,36 @@
-//! Collecting shares: from a certified exchange to the token.
+//! Collects signature shares for a certified exchange, and combines them into its token.
 //!
 //! # Specification
 //!
-//! Members are asked while the own certificate is still on its way: each answers when it holds its own. What comes is
-//! used once the verdict is certified here, and only if it is for that verdict; a member that had no certificate is asked
-//! once more. Which members are asked first rotates with the entry: so all share the work, and what one entry decided is
-//! asked of the same ones, with one call each. The next one is asked when one fails, or takes as long as the certificate
-//! took: on a slow host that is not at once. A member that was overtaken so is asked last for a while. Requests for one
-//! exchange share one collection. `q` shares are
-//! combined without checking each ([`combine_shares`]). If the token is wrong, the wrong shares are thrown away, their authors
-//! blamed, and others asked.
+//! Members are asked before the local quorum certificate is complete; each answers once it has its own. A share is used
+//! once the verdict is certified here, and only if it is for that verdict. A member that had no certificate is asked
+//! once more.
 //!
-//! Where all were asked, and too few have given their shares, the certificate is handed to those that have none, or one for another
-//! verdict, or say nothing: once ([`super::bundle`]). Their own logs may never have it.
+//! The members asked first rotate with the entry. This spreads the load, and batches all requests of one entry into one
+//! call per member. The next member is asked when one fails, or takes as long as the certificate took, which adapts to
+//! slow hosts. A member that was overtaken this way is asked last for a while. Requests for one exchange share one
+//! collection.
 //!
-//! The other members get a copy of each token that is made ([`token_replication`]).
+//! `q` shares are combined without verifying each ([`combine_shares`]). If the token is invalid, the bad shares are
+//! discarded, their senders blamed, and others asked.
 //!
-//! A member that has the token already gives that instead of its share, whatever it has promised: those that promised a later
-//! round give no share for this one, and if too few have promised there is no later round either. It is verified like any other.
+//! If too few members give a share, the certificate is sent once to those that have none, have one for a different
+//! verdict, or do not answer ([`super::bundle`]). Their own logs may never contain it.
 //!
-//! Whoever is blamed ([`super::blame`]) is asked last, when too few others answer, and its shares are verified one by one
-//! before they are combined: a wrong one costs one verification, and spoils nobody's batch.
+//! Every new token is replicated to the other members ([`token_replication`]).
+//!
+//! A member that already has the token returns it instead of a share, whatever it has promised. Members that promised a
+//! later round give no share for this one, and if too few have promised, there is no later round either. That token is
+//! verified like any other.
+//!
+//! A blamed member ([`super::blame`]) is asked last, and its shares are verified individually before they are combined,
+//! so that a bad one costs one verification and spoils no batch.
 //!
 //! # Guarantees
 //!
-//! What [`Collector::token`] gives is a valid token for the certified verdict, whatever the members asked have sent
-//! (`a_wrong_share_is_found_and_done_without`). Who has sent a wrong share is not asked for the next one while others
-//! answer (`who_sends_wrong_shares_is_asked_last_until_it_is_cleared`).
+//! [`Collector::token`] returns a valid token for the certified verdict, whatever the members send
+//! (`a_wrong_share_is_found_and_done_without`). A member that sent a bad share is not asked again while others answer
+//! (`who_sends_wrong_shares_is_asked_last_until_it_is_cleared`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
@@ -51,12 +55,12 @@ use tracing::{Instrument as _, debug};
 
 use super::rules::Refusal;
 use super::{Error as WitnessError, Handle as Witness, blame, combine_shares, token_replication};
+use crate::host::fair_semaphore::off_thread;
 use crate::host::keyed_lock::KeyedLock;
 use crate::host::trace_spans::step;
-use crate::host::fair_semaphore::off_thread;
-use crate::ledger::{Exchange, Exchanges as _, ExchangeStatus};
+use crate::ledger::{Exchange, ExchangeStatus, Exchanges as _};
 use crate::members::Members;
-use crate::messages::{ShareOrToken, ShareReply, NoShare};
+use crate::messages::{NoShare, ShareOrToken, ShareReply};
 use crate::store::{self, Ledger, VerifiedToken};
 
 /// How long a member has before the next one is asked as well, at least and at most.
@@ -319,7 +323,12 @@ impl Collector {
 
     /// Hands the certificate to those that may lack it, if their shares would be enough with those found, and it can be shown here; whether
     /// it does.
-    fn hand_over(&self, asked: &mut PendingShare, found: usize, certified: &ExchangeStatus) -> Result<bool, Error> {
+    fn hand_over(
+        &self,
+        asked: &mut PendingShare,
+        found: usize,
+        certified: &ExchangeStatus,
+    ) -> Result<bool, Error> {
         if asked.lacking.is_empty() || found + asked.lacking.len() < self.view.quorum().q() {
             return Ok(false);
         }

@@ -1,17 +1,17 @@
-//! Combining shares to tokens, and verifying the tokens many at once.
+//! Combines signature shares into tokens, and verifies the tokens in batches.
 //!
 //! # Specification
 //!
-//! While one batch is worked on, the next one gathers, and it waits a moment for those whose shares are still on their
-//! way: whoever collects shares says so ([`Handle::expect`]), so that one who is alone waits for nobody. All tokens of a
-//! batch are verified together ([`PublicKey::verify_batch`]). Only when that fails is each verified by itself; and only those that are wrong have
-//! their shares checked one by one, to name whose are.
+//! While one batch is processed the next accumulates, and waits briefly for collections in progress. Collectors
+//! register themselves ([`Handle::expect`]), so a lone request never waits. All tokens of a batch are verified together
+//! ([`PublicKey::verify_batch`]). Only if that fails is each verified individually, and only the shares of invalid
+//! tokens are checked, to identify their senders.
 //!
 //! # Guarantees
 //!
-//! - A token that comes out is the cluster's signature on its verdict, whatever the shares were
+//! - A returned token is the cluster's signature on its verdict, whatever the shares were
 //!   (`one_wrong_share_does_not_spoil_the_others`).
-//! - Whoever is named sent a share that does not verify under its own key (same test).
+//! - A member is reported only if its share does not verify under its own key (same test).
 //!
 //! [`PublicKey::verify_batch`]: fairpost_proto::threshold::PublicKey::verify_batch
 
@@ -71,7 +71,12 @@ impl Handle {
     }
 
     /// Combines `q` or more shares of the token for this verdict; none when the node stops.
-    pub async fn combine(&self, exchange: ExchangeId, verdict: Verdict, shares: Shares) -> Option<CombineResult> {
+    pub async fn combine(
+        &self,
+        exchange: ExchangeId,
+        verdict: Verdict,
+        shares: Shares,
+    ) -> Option<CombineResult> {
         let message = Message::Verdict { cluster: self.view.cluster(), verdict, exchange };
         let (answer, combined) = oneshot::channel();
         self.queue.send(Work { message, shares, answer }).await.ok()?;

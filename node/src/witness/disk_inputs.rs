@@ -1,4 +1,4 @@
-//! What an engine reads ([`EngineInputs`]), from this server's stores and its log.
+//! Implements [`EngineInputs`] on this server's stores and Raft log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use fairpost_proto::round::Acknowledgement;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::Certificate;
 
-use super::engine::{SigningDisabled, EngineInputs};
-use super::records::{ChosenBallot, CertificateLocation, InheritedState, Receipt, StoredStatement};
-use super::rules::{Log, Refusal, PriorSignatures};
+use super::engine::{EngineInputs, SigningDisabled};
 use super::fork_signals::ForkSignals;
+use super::records::{CertificateLocation, ChosenBallot, InheritedState, Receipt, StoredStatement};
+use super::rules::{Log, PriorSignatures, Refusal};
 use super::store::{self, Store};
 use super::tally::CountedVote;
 use super::waiters::CertificateWaiters;
-use crate::ledger::{Block, Exchange, Exchanges as _, Ownership, ExchangeStatus, created};
+use crate::ledger::{Block, Exchange, ExchangeStatus, Exchanges as _, Ownership, created};
 use crate::store::Ledger;
 
 /// Why there is no share or certificate.

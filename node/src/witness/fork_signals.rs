@@ -1,4 +1,4 @@
-//! Signs of a fork, for the witness to look into.
+//! Signals of a possible fork, for the witness to investigate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

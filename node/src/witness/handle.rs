@@ -1,4 +1,5 @@
-//! What others ask of the witness: reads, and one door for a share ([`Handle::share`], [`Handle::share_for`]).
+//! The witness's interface: reads, and the only way to get a signature share ([`Handle::share`],
+//! [`Handle::share_for`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +19,18 @@ use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::actor::{StatementRequest, Shared};
+use super::actor::{Shared, StatementRequest};
 use super::blame;
 use super::bundle::{CertificateBundle, OWN};
 use super::disk_inputs::Error;
-use super::engine::{EngineInputs as _, Member, ContestedPosition};
+use super::engine::{ContestedPosition, EngineInputs as _, Member};
 use super::records::{Receipt, SigningState, UndecidedState};
 use super::refusals::RefusalRecord;
 use super::rules::{self, Log};
 use super::store::Index;
 use super::tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
-use crate::ledger::{Block, Exchange, Exchanges as _, ExchangeStatus};
+use crate::ledger::{Block, Exchange, ExchangeStatus, Exchanges as _};
 use crate::store::{IdPage, Ledger, VerifiedToken};
 
 #[derive(Debug, thiserror::Error)]
@@ -198,7 +199,8 @@ impl Handle {
         self.0.past.facts.consult(exchange).await;
         let (answer, stated) = oneshot::channel();
         let ask = StatementRequest { exchange: *exchange, round, answer };
-        let busy = || Error::Closed("too many requests for statements, or the server is shutting down".into());
+        let busy =
+            || Error::Closed("too many requests for statements, or the server is shutting down".into());
         self.0.asked.try_send(ask).map_err(|_| busy())?;
         stated.await.unwrap_or_else(|_| Err(busy()))
     }
@@ -230,10 +232,7 @@ impl Handle {
     pub fn receive(&self, from: u16, votes: Vec<ReceivedVote>) {
         for vote in votes {
             if !self.0.received.push(from, vote) {
-                debug!(
-                    from,
-                    "too many votes from this member are queued: dropping one, to be fetched later"
-                );
+                debug!(from, "too many votes from this member are queued: dropping one, to be fetched later");
             }
         }
     }

@@ -1,10 +1,12 @@
-//! What members send, until it is looked at: a queue for each, and turns among them.
+//! Incoming messages: one queue per member, served round-robin.
 //!
 //! # Guarantees
 //!
-//! - Whoever sends more than is looked at fills its own queue only, and delays the others by no more than [`TURN`] of its own at a
-//!   time (`whoever_fills_its_queue_takes_no_place_and_no_turn_of_others`). Who can be told to wait is ([`Senders::send`]).
-//! - Whoever sends what does not hold costs a turn in each [`HOLD`] (`whoever_sends_what_does_not_hold_is_looked_at_seldom`).
+//! - A member that floods fills only its own queue, and delays the others by at most [`TURN`] messages at a time
+//!   (`whoever_fills_its_queue_takes_no_place_and_no_turn_of_others`). Senders that can wait get backpressure
+//!   ([`Senders::send`]).
+//! - A member that sends invalid messages gets one turn per [`HOLD`]
+//!   (`whoever_sends_what_does_not_hold_is_looked_at_seldom`).
 
 use std::future::poll_fn;
 use std::task::Poll;

@@ -1,25 +1,26 @@
-//! What each member has signed last, as far as this server has seen it, so that a member whose disk or machine was set back
-//! finds out.
+//! Each member's latest signature seen by this server, so that a member can detect that its disk or machine was rolled
+//! back.
 //!
 //! # Specification
 //!
-//! Votes, statements and acknowledgements of a member are numbered by one counter, which its witness store has synced before it
-//! signs. So whoever shows a member a number beyond its own counter shows it that it has forgotten something: a disk or a
-//! machine image of before was put in its place, and what it signs now could contradict what it signed then.
+//! A member numbers its votes, statements and acknowledgements with one counter, which its witness store syncs before
+//! signing. A signature with a number beyond its counter therefore proves that it has lost state, for example to a
+//! restored disk image. New signatures could then contradict forgotten ones.
 //!
-//! Every server keeps of every member the object with the highest number. A member asks for that of itself before its first
-//! signature after a start ([`super::rules::start`]).
+//! Every server keeps each member's highest-numbered signed message. After a start, a member asks the others for its
+//! own before it signs ([`super::rules::start`]).
 //!
 //! # Relies on
 //!
-//! - Whoever notes an object has checked its signature, its cluster and its epoch.
-//! - The store writes what has changed with what it writes anyway: a crash may lose the last of it, and with that some of the
-//!   chance to notice, but nothing that this server promised.
+//! - The caller has verified a message's signature, cluster and epoch before recording it.
+//! - Changes are written along with other writes. A crash may lose the latest ones, which weakens detection but breaks
+//!   no promise of this server.
 //!
 //! # Guarantees
 //!
-//! - One object of each member, the one with the highest number ([`LatestSignatures::note`]; `the_highest_number_stands`).
-//! - What is shown to a member counts only with that member's own signature, in this epoch ([`NumberedSignature::check`];
+//! - Only the highest-numbered message of each member is kept ([`LatestSignatures::note`];
+//!   `the_highest_number_stands`).
+//! - A member accepts as evidence only its own signature from this epoch ([`NumberedSignature::check`];
 //!   `only_what_a_member_signed_itself_tells_it_anything`).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -88,7 +88,10 @@ pub fn describe() {
         "fairpost_convicted",
         "1 if the member's own signatures prove misconduct, until an operator clears it."
     );
-    describe_counter!("fairpost_certificates_total", "Verdicts whose quorum certificate this server has stored.");
+    describe_counter!(
+        "fairpost_certificates_total",
+        "Verdicts whose quorum certificate this server has stored."
+    );
     describe_counter!(
         "fairpost_refusals_total",
         "Votes, statements, acknowledgements and signature shares that this server refused to give, by safety rule."
@@ -113,7 +116,10 @@ pub fn describe() {
         "fairpost_equivocations_total",
         "Distinct equivocations (contradictory signatures), by member."
     );
-    describe_counter!("fairpost_forks_total", "Votes whose evidence log has another root than this server's.");
+    describe_counter!(
+        "fairpost_forks_total",
+        "Votes whose evidence log has another root than this server's."
+    );
     describe_counter!(
         "fairpost_invalid_shares_total",
         "Signature shares that failed verification, by the member that sent them."

@@ -1,4 +1,4 @@
-//! What a member has on disk of its own part, as values: [`super::store`] reads and writes them, `engine` decides by them.
+//! The witness's persistent records: [`super::store`] reads and writes them, and `engine` decides by them.
 
 use fairpost_proto::entry::Demand;
 use fairpost_proto::ids::{Digest, Timestamp};
@@ -42,9 +42,10 @@ impl SigningState {
         match self {
             Self::Open => None,
             Self::Locked => Some("its key share is locked; unlock it with `fairpostctl share open`".into()),
-            Self::NoShare => {
-                Some("the cluster key was generated without this server; it needs a key share from a resharing".into())
-            }
+            Self::NoShare => Some(
+                "the cluster key was generated without this server; it needs a key share from a resharing"
+                    .into(),
+            ),
             Self::Damaged { problem } => Some(format!("its key share is damaged: {problem}")),
             Self::Lost { expected, found } => Some(format!(
                 "the key share is bound to witness database {expected}, but found {}; this server needs a new key \

@@ -1,10 +1,10 @@
-//! Why this server did not sign: the newest refusals, for operators.
+//! This server's most recent refusals to sign, with their reasons, for operators.
 //!
 //! # Guarantees
 //!
-//! At most [`KEPT`] refusals are kept. The same again is counted, and takes no place of its own
-//! (`the_same_refusal_takes_one_place_and_the_oldest_goes`). They are in memory alone: a restart forgets them, the log does
-//! not.
+//! At most [`KEPT`] refusals are kept, and a repetition only increments a count
+//! (`the_same_refusal_takes_one_place_and_the_oldest_goes`). They are lost at a restart, but also appear in the
+//! server's log.
 
 use std::collections::VecDeque;
 

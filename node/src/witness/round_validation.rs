@@ -1,13 +1,13 @@
-//! Looks through what leaders have ordered for openings of rounds that no honest leader orders.
+//! Scans committed entries for invalid round openings, which no honest leader proposes.
 //!
 //! # Specification
 //!
-//! Whoever orders an opening checks it first ([`round::check`]), and what that takes is the opening and the view alone: every
-//! honest leader comes to the same end. So who signed the head of an entry with an opening that does not pass has not
-//! checked it, and is blamed for it, whoever sent the entry: a leader sends on what earlier leaders have signed. That an
-//! opening fails at what the ledger has (its round came meanwhile, or there is nothing to decide yet) blames nobody.
+//! A leader validates an opening before proposing it ([`round::check`]). The check depends only on the opening and the
+//! view, so all honest leaders agree. The signer of an entry with an invalid opening is therefore blamed, whoever
+//! relayed it: leaders also replicate their predecessors' entries. An opening that fails only because of the ledger's
+//! state (its round was opened meanwhile, or there is nothing to decide yet) blames nobody.
 //!
-//! Where entries come faster than they are looked through, some are passed over.
+//! If entries arrive faster than they are scanned, some are skipped.
 
 use std::sync::Arc;
 

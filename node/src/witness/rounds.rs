@@ -1,27 +1,27 @@
-//! Opening later rounds: finds exchanges that do not get their certificate, and has the next round ordered.
+//! Finds exchanges that fail to get a quorum certificate, and opens their next voting round.
 //!
 //! # Specification
 //!
-//! An exchange is contested here when its last round has lacked what a share takes for a while, or when shares for it were
-//! refused ([`Handle::stuck`]). The leader sees to it first, the others later, for a leader that does nothing. It collects
-//! statements for the next round from all members, and evidence with them, until a quorum's make a leaf ([`assemble`]), and
-//! has that ordered. If the exchange stays contested there is another round after that. Each gets more time: the next one ends what it
-//! has come to, so where all members are slow none would ever be finished.
+//! An exchange is contested when its last round has lacked the votes for a share for some time, or when shares for it
+//! were refused ([`Handle::stuck`]). The leader acts first, and the others later in case it does not. A member collects
+//! statements and evidence for the next round from all members, until a quorum's determine a leaf ([`assemble`]), and
+//! submits them to the log. If the exchange stays contested, another round follows. Each round gets a longer timeout,
+//! because a new round aborts the previous one, and on slow members none would otherwise finish.
 //!
-//! Nothing rests on this task: what it collects is signed, and everybody computes the leaf for itself.
+//! Safety does not depend on this task: the statements are signed, and every member derives the leaf itself.
 //!
 //! # Guarantees
 //!
-//! - Statements of honest members, a quorum of them, make a leaf: they are given only by those who know what could decide
-//!   ([`super::rules::may_state`]), and the set is chosen so that no single clock or missing piece spoils it
-//!   (`honest_statements_always_make_a_leaf`), not even where a certificate ends between them
-//!   (`where_a_certificate_ends_between_two_statements_the_exchange_expires`). Nor does evidence that does not hold
-//!   (`false_evidence_that_comes_first_spoils_nothing`), or a liar that knows when a certificate ends
+//! - Statements from a quorum of honest members determine a leaf. Members give them only if something could decide the
+//!   exchange ([`super::rules::may_state`]), and the set is chosen so that no single clock or missing piece spoils it
+//!   (`honest_statements_always_make_a_leaf`), even if an X.509 certificate expires between them
+//!   (`where_a_certificate_ends_between_two_statements_the_exchange_expires`). Neither does invalid evidence
+//!   (`false_evidence_that_comes_first_spoils_nothing`), or a Byzantine member that knows the expiry time
 //!   (`who_knows_when_a_certificate_ends_spoils_nothing`).
-//! - From the third on each round gets more time than the one before, up to half a minute, whichever honest member opens the next
-//!   (`each_round_gets_more_time_than_the_one_before`): all go by its number, and by when they came to know it
-//!   (`a_later_round_has_its_time_from_when_the_witness_has_come_to_it`).
-//! - A few exchanges are seen to at a time, however many are contested, and none keeps another from its turn (`scheduler`).
+//! - From the third round on, each timeout is longer than the last, up to half a minute, whichever honest member opens
+//!   the next (`each_round_gets_more_time_than_the_one_before`). It depends on the round's number, and runs from when a
+//!   member learned of the round (`a_later_round_has_its_time_from_when_the_witness_has_come_to_it`).
+//! - Only a few exchanges are handled at a time, however many are contested, and none starves (`scheduler`).
 
 mod scheduler;
 
@@ -47,12 +47,12 @@ use tracing::{debug, info};
 
 use super::collect_shares::Collector;
 use super::{metrics, round_validation};
-use crate::host::ticker;
 use crate::host::shutdown::halted;
+use crate::host::ticker;
 use crate::ledger::Exchanges as _;
 use crate::ledger::round::{self, RoundDecision, StatementContent};
 use crate::members::Members;
-use crate::messages::{StatementReply, EVIDENCE};
+use crate::messages::{EVIDENCE, StatementReply};
 use crate::witness;
 use scheduler::RoundScheduler;
 
@@ -240,7 +240,8 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
                     .map_err(|error| fail(&error))?;
             }
             Err(problem) => {
-                debug!(%exchange, round = %next, member, %problem, "a member's statement for a new voting round is invalid");
+                debug!(%exchange, round = %next, member, %problem, "a member's statement for a new voting \
+                    round is invalid");
                 if problem.is_lie() && member != own_index {
                     options.witness.blame().statement(member, &exchange, &problem, &bytes);
                 }
@@ -258,7 +259,10 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
             return Ok(());
         }
     }
-    Err(format!("the {} statements for voting round {next} do not determine a verdict", collected.statements.len()))
+    Err(format!(
+        "the {} statements for voting round {next} do not determine a verdict",
+        collected.statements.len()
+    ))
 }
 
 /// What came for one round.
@@ -383,7 +387,8 @@ fn openings(
             nros.push((demand.nro.as_slice(), terms.expires));
         }
     }
-    let known: Vec<StatementContent> = set.iter().map(|statement| StatementContent::of(view, statement.payload())).collect();
+    let known: Vec<StatementContent> =
+        set.iter().map(|statement| StatementContent::of(view, statement.payload())).collect();
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match round::choose(&known, expires, view.quorum().f()) {
@@ -418,11 +423,17 @@ mod tests {
 
     use super::*;
     use crate::testing::{LIFETIME, World, after};
-    use crate::witness::rules::{ContestedExchange, DecisionGrounds, PriorSignatures as HasSigned, may_state};
+    use crate::witness::rules::{
+        ContestedExchange, DecisionGrounds, PriorSignatures as HasSigned, may_state,
+    };
 
     const DUE: u64 = LIFETIME + 30;
 
-    fn collected(world: &World, statements: Vec<Signed<Statement>>, verdicts: &[Verdict]) -> CollectedStatements {
+    fn collected(
+        world: &World,
+        statements: Vec<Signed<Statement>>,
+        verdicts: &[Verdict],
+    ) -> CollectedStatements {
         let mut collected = CollectedStatements::default();
         let exchange = world.exchange(1);
         let evidence: Vec<Demand> = verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();

@@ -1,4 +1,4 @@
-//! What an honest server signs: pure rules, no clock, no disk, no network.
+//! The safety rules for what an honest server signs. Pure: no clock, disk or network.
 
 use fairpost_proto::entry::Demand;
 use fairpost_proto::evidence;
@@ -30,7 +30,9 @@ pub enum Refusal {
     NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
     #[error("no quorum certificate is stored for this exchange")]
     NotCertified,
-    #[error("{found} members have acknowledged the quorum certificate of round {round}, but {needed} are required")]
+    #[error(
+        "{found} members have acknowledged the quorum certificate of round {round}, but {needed} are required"
+    )]
     NotAcknowledged { round: Round, needed: usize, found: usize },
     #[error("already acknowledged verdict record {held} in round {round}, so cannot acknowledge {asked}")]
     AlreadyAcknowledged { round: Round, held: Digest, asked: Digest },
@@ -176,7 +178,12 @@ pub struct Observations {
 
 /// Whether this server may vote for `leaf`, which its own ledger decided. In a later round, what is to be voted for was
 /// computed from statements: whether somebody saw the entry late does not matter there.
-pub fn may_vote(signed: &PriorSignatures, seen: &Observations, leaf: &Leaf, skew: Span) -> Result<(), Refusal> {
+pub fn may_vote(
+    signed: &PriorSignatures,
+    seen: &Observations,
+    leaf: &Leaf,
+    skew: Span,
+) -> Result<(), Refusal> {
     let asked = leaf.round;
     signed.not_promised_above(asked)?;
     match signed.voted {
@@ -442,7 +449,11 @@ mod tests {
     }
 
     /// Whether a share may be given when it is asked about the very leaf whose certificate is there.
-    fn share(signed: &PriorSignatures, leaf: &Leaf, acknowledged: AcknowledgementCount) -> Result<Verdict, Refusal> {
+    fn share(
+        signed: &PriorSignatures,
+        leaf: &Leaf,
+        acknowledged: AcknowledgementCount,
+    ) -> Result<Verdict, Refusal> {
         may_share(signed, (leaf.exchange, leaf.round), Some(leaf), acknowledged)
     }
 

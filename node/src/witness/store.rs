@@ -1,30 +1,33 @@
-//! What this server has signed, promised and seen: local, never in a snapshot, never rewritten by Raft.
+//! The witness store: everything that this server has signed, promised and seen. It is local, never in a snapshot, and
+//! never overwritten by Raft.
 //!
 //! # Guarantees
 //!
-//! - It belongs to one share: a share that was bound to another store (or whose store is gone) does not sign
+//! - It belongs to one key share. A share that is bound to another store, or whose store is lost, does not sign
 //!   ([`Store::open`]; `a_share_without_its_store_does_not_sign`).
-//! - A choice counts only for the leaves that it was made for, whatever the ledger has by now under that sequence
+//! - A choice applies only to the leaves for which it was made, whatever the ledger now has under that sequence number
 //!   ([`Store::chosen`]; `a_choice_is_for_the_leaves_it_was_made_for`).
-//! - Votes, promises, statements, acknowledgements, certificates and first-seen receipts are synced before the call that
-//!   wrote them returns; a promise, the statement that it was made with, and what opened the rounds before are written as a whole.
-//! - What a member is blamed for, and that it was cleared, is there after a restart (`Store::blamed`;
+//! - Votes, promises, statements, acknowledgements, certificates and first-seen receipts are synced before the write
+//!   returns. A promise, its statement, and the openings of earlier rounds are written atomically.
+//! - Blame and its clearing survive a restart (`Store::blamed`;
 //!   `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
-//! - A roll-back that was found stays found ([`Store::roll_back`]; `who_is_shown_a_later_number_of_its_own_signs_nothing_any_more`).
-//! - The log counts as vouched for up to an entry once the votes of a quorum on it are on disk ([`Store::set_checkpoint`];
+//! - A detected rollback is remembered permanently ([`Store::roll_back`];
+//!   `who_is_shown_a_later_number_of_its_own_signs_nothing_any_more`).
+//! - An entry is a checkpoint once a quorum's votes on it are on disk ([`Store::set_checkpoint`];
 //!   `what_shows_that_the_log_is_vouched_for_is_there_after_a_restart`).
-//! - Of each member the object with the highest number that it signed is written with what is written anyway, and by a sync of
-//!   its own only when the node stops ([`Store::note`]; `what_others_signed_last_goes_to_disk_with_what_is_written_anyway`).
-//! - Each write is synced before the next one: after a power cut only the last record can be torn, and nobody was told that it was saved
+//! - Each member's latest signature is written along with other writes, and synced separately only at shutdown
+//!   ([`Store::note`]; `what_others_signed_last_goes_to_disk_with_what_is_written_anyway`).
+//! - Each write is synced before the next, so a power cut can tear only the last record, which was never acknowledged
 //!   ([`crate::store`]; `what_the_witness_store_drops_and_notes_is_synced`).
-//! - What it had in a branch that it left stays: certificates can be shown, evidence handed in ([`Store::leave`];
-//!   `what_was_in_a_branch_that_was_left_is_still_there`).
-//! - A certificate that another member handed over is synced with its evidence, and stays ([`Store::take_over`]).
-//! - What parties have signed goes when the ledger's own does, or would have, had there been a verdict ([`Store::drop_signed`];
-//!   `what_the_ledger_drops_the_witness_store_drops_too`, `what_never_got_a_verdict_is_dropped_too`).
-//! - A certificate can be shown without the ledger in which it was given ([`Store::put_certificates`];
+//! - Data from a truncated fork is kept, so its certificates can be proved and its evidence resubmitted
+//!   ([`Store::leave`]; `what_was_in_a_branch_that_was_left_is_still_there`).
+//! - A certificate received from another member is synced with its evidence, and kept ([`Store::take_over`]).
+//! - The parties' signed evidence is deleted when the ledger's is, or would be if there were a verdict
+//!   ([`Store::drop_signed`]; `what_the_ledger_drops_the_witness_store_drops_too`,
+//!   `what_never_got_a_verdict_is_dropped_too`).
+//! - A certificate can be proved without the ledger in which it formed ([`Store::put_certificates`];
 //!   `a_certificate_is_stated_although_the_ledger_that_had_it_is_lost`).
-//! - Which certificates it has of an exchange is known whatever the ledger has become since ([`Store::held`];
+//! - An exchange's stored certificates can be listed, however the ledger has changed since ([`Store::held`];
 //!   `a_certificate_of_another_log_is_known`).
 
 pub(super) mod blamed;
@@ -46,12 +49,12 @@ use parking_lot::Mutex;
 use rand::RngCore as _;
 
 use super::latest_signatures::{LatestSignatures, NumberedSignature};
-pub use super::records::{ChosenBallot, CertificateLocation, Receipt, SigningState, StoredStatement, name};
+pub use super::records::{CertificateLocation, ChosenBallot, Receipt, SigningState, StoredStatement, name};
 use super::rules::{Log, PriorSignatures};
 use super::tally::{self, CountedVote, LeafSet, Tally};
 use crate::keys::{self, KeySource};
 use crate::ledger::{Block, read_time};
-use crate::store::{self, Column, Database, Durability, Handle, WriteOps, Order};
+use crate::store::{self, Column, Database, Durability, Handle, Order, WriteOps};
 pub use inherited::Index;
 pub use truncated_forks::TruncatedEntry;
 
@@ -227,7 +230,9 @@ impl Store {
         };
         let standing = match (standing, store.rolled_back()?) {
             (SigningState::Open, Some((own, found))) => SigningState::RolledBack { own, found },
-            (SigningState::Open, None) if share.held() == keys::ShareAvailability::Locked => SigningState::Locked,
+            (SigningState::Open, None) if share.held() == keys::ShareAvailability::Locked => {
+                SigningState::Locked
+            }
             (standing, _) => standing,
         };
         Ok((store, standing))
@@ -684,7 +689,9 @@ fn round_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
 
 /// The number of an object that was checked before it was stored.
 pub(crate) fn stored_number(bytes: &[u8]) -> Result<u64, Error> {
-    NumberedSignature::parse(bytes).map(|object| object.number()).map_err(|error| Error::Damaged(error.to_string()))
+    NumberedSignature::parse(bytes)
+        .map(|object| object.number())
+        .map_err(|error| Error::Damaged(error.to_string()))
 }
 
 fn damaged(what: &str) -> Error {

@@ -1,14 +1,15 @@
-//! Counting votes: from signed ballots to the leaves of an entry that a quorum voted for.
+//! Counts votes: from signed ballots to the leaves of an entry that have a quorum.
 //!
 //! # Guarantees
 //!
-//! - A vote counts only with its author's signature, for this entry of this cluster in this view, and for the leaves
-//!   whose tree has the signed ballot root ([`Tally::add`]).
-//! - One vote per member and entry, but for an empty one in a branch that its author left: a second one, with another ballot or another log, is reported with the first
-//!   ([`Problem::Equivocation`]) and not counted beside it. The empty one goes on vouching for the log that it names ([`Tally::shown`];
+//! - A vote counts only with its author's signature, for this entry, cluster and view, and for the leaves whose tree
+//!   has the signed ballot root ([`Tally::add`]).
+//! - There is one vote per member and entry, except for an empty one in a branch that its author truncated. A second
+//!   vote with a different ballot or log is reported together with the first ([`Problem::Equivocation`]), and not
+//!   counted in addition. The empty vote still counts towards a checkpoint of the log that it names ([`Tally::shown`];
 //!   `who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this_one`).
-//! - An acknowledgement counts only with its author's signature, in this view, and for a leaf of a later round that the
-//!   entry has, each author once ([`Tally::acknowledge`]).
+//! - An acknowledgement counts once per author, only with its signature, in this view, and for a later round's leaf in
+//!   this entry ([`Tally::acknowledge`]).
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! Who waits for the certificate of an exchange.
+//! Tasks that wait for an exchange's quorum certificate.
 //!
-//! Each waits for its own exchange: what is certified wakes nobody else.
+//! A certificate wakes only the waiters of its own exchange.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -79,7 +79,8 @@ mod tests {
 
     #[tokio::test]
     async fn one_is_woken_for_its_own_exchange_and_leaves_nothing_behind() {
-        let (waiting, one, other) = (CertificateWaiters::default(), ExchangeId::new([1; 32]), ExchangeId::new([2; 32]));
+        let (waiting, one, other) =
+            (CertificateWaiters::default(), ExchangeId::new([1; 32]), ExchangeId::new([2; 32]));
         let (waiter, second) = (waiting.join(one), waiting.join(one));
         let (mut woken, mut second_woken) = (Box::pin(waiter.woken()), Box::pin(second.woken()));
         woken.as_mut().enable();

@@ -1,4 +1,4 @@
-//! The evidence log as a stream: read piece by piece, each when the one before it was taken.
+//! Streams the evidence log. The next chunk is read only when the client has consumed the previous one.
 
 use std::sync::Arc;
 use std::time::Duration;

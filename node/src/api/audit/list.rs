@@ -1,7 +1,7 @@
-//! Exchanges of the ledger, page by page.
+//! Paginated listing of the ledger's exchanges.
 //!
-//! A page looks at so many leaves at most, however few of them are wanted: then it ends early, and says where to go on. The
-//! log only grows, so a cursor, the place behind the last leaf looked at, stays right.
+//! A page scans a bounded number of leaves, however few match the filter; it may then end early and return a cursor.
+//! The cursor is the position after the last scanned leaf, and stays valid because the log is append-only.
 
 use fairpost_api::v1::{ExchangeStage, ExchangeSummary, ListExchangesRequest, ListExchangesResponse};
 use fairpost_proto::ids::{Timestamp, Verdict};
@@ -33,7 +33,11 @@ impl ListQuery {
         let from = match request.cursor.as_slice() {
             [] => None,
             cursor => Some(read_cursor(cursor).ok_or_else(|| {
-                bad_field("cursor", "malformed", "invalid cursor: pass the one from the previous response".to_owned())
+                bad_field(
+                    "cursor",
+                    "malformed",
+                    "invalid cursor: pass the one from the previous response".to_owned(),
+                )
             })?),
         };
         if !(1..=MOST).contains(&request.limit) {

@@ -1,13 +1,12 @@
-//! The service for auditors: exchanges, and the evidence log as a whole.
+//! The gRPC service for auditors: individual exchanges, and the whole evidence log.
 //!
 //! # Guarantees
 //!
-//! - Operators alone may call, and no member ([`Authenticator::operator_alone`]): parties' addresses are personal data, and who is not
-//!   asked to look after a cluster need not know who writes to whom.
-//! - Who takes the log, or looks at addresses, stands in this node's log.
-//! - A call costs a bounded amount: an answer looks at so many leaves at most, a stream reads only as fast as its caller
-//!   takes it, and only so many of each operator are under way at once ([`Places`]). All of it is read on threads for long
-//!   work.
+//! - Only operators may call it, not members ([`Authenticator::operator_alone`]): the parties' addresses are personal
+//!   data.
+//! - Every export of the log and every look-up of addresses is logged by this server.
+//! - The cost of a call is bounded: a response scans a limited number of leaves, a stream reads only as fast as its
+//!   client, and each operator has a concurrency limit ([`Places`]). All reads run on background threads.
 
 pub(super) mod export;
 mod list;
@@ -120,7 +119,8 @@ impl Audit for AuditService {
     ) -> Answer<Self::ExportEvidenceStream> {
         let (operator, place) = self.enter(&request, &self.exports)?;
         let (epoch, asked) = (named_epoch(request.metadata().as_ref())?, *request.get_ref());
-        info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator is exporting the evidence log");
+        info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator is exporting the \
+            evidence log");
         let is_past = |epoch: &u32| {
             past_epochs::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
         };

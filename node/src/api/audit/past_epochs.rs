@@ -1,4 +1,4 @@
-//! What auditors get of past epochs, from the history store.
+//! Serves past epochs to auditors, from the history store.
 
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage, ExportEvidenceRequest};
 use fairpost_proto::evidence_log::{Entry, Header, frame};

@@ -1,4 +1,4 @@
-//! One exchange, as this node has it.
+//! The details of one exchange, as stored on this server.
 
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage};
 use fairpost_proto::cose::Signed;
@@ -11,7 +11,11 @@ use crate::api::error::internal;
 use crate::host::clock;
 use crate::ledger::Exchange;
 
-pub(super) fn details(source: &AuditSource, id: &ExchangeId, addresses: bool) -> Result<ExchangeDetails, Status> {
+pub(super) fn details(
+    source: &AuditSource,
+    id: &ExchangeId,
+    addresses: bool,
+) -> Result<ExchangeDetails, Status> {
     let inspected = source.witness.inspect(id).map_err(internal)?;
     let mut details = ExchangeDetails {
         first_seen_millis: inspected.receipt.map_or(0, Timestamp::millis),

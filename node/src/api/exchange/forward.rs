@@ -1,7 +1,7 @@
-//! Forwarding a party's request to members that may have the exchange.
+//! Forwards a party's request to members that may have the exchange.
 //!
-//! A forwarded request is not forwarded again. Version 0.1.0-2 passes requests from one epoch to the next instead:
-//! those go on in the same direction, so that none goes round in a circle.
+//! A forwarded request is not forwarded again. Version 0.1.0-2 instead passes requests from one epoch to the next;
+//! those continue in the same direction, which prevents loops.
 
 use std::time::Duration;
 
@@ -54,7 +54,9 @@ impl Forwarder {
         let sender = metadata.get(FROM_EPOCH).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();
         peers.retain(|peer| match (direction, sender) {
-            (EpochDirection::Later, _) => peer.is_current && peer.epoch > from.max(sender.unwrap_or_default()),
+            (EpochDirection::Later, _) => {
+                peer.is_current && peer.epoch > from.max(sender.unwrap_or_default())
+            }
             (EpochDirection::Earlier, Some(sender)) => peer.epoch < from.min(sender),
             // Former members that don't answer are most likely switched off.
             (EpochDirection::Earlier, None) => {
@@ -68,7 +70,8 @@ impl Forwarder {
                 held.filter(|it| !matches!(it.state(), HoldingState::Missing | HoldingState::Fetching));
             std::cmp::Reverse((peer.holdings.is_some(), held.count()))
         });
-        let otherwise = error::unavailable("the epoch that decides this exchange has not begun on this server yet");
+        let otherwise =
+            error::unavailable("the epoch that decides this exchange has not begun on this server yet");
         Ok(Self { peers, from, otherwise })
     }
 

@@ -1,4 +1,4 @@
-//! Finding who answers a party's request, so that clients need not know of epochs.
+//! Routes a party's request, so that clients need not know about epochs.
 //!
 //! # Specification
 //!
@@ -6,14 +6,14 @@
 //! |---|---|
 //! | belongs to the newest epoch that runs here | that engine |
 //! | has its verdict in this member's history | the history |
-//! | is left to that engine by the [closings](crate::epochs::state_transfer) of the epoch before | that engine |
+//! | passed to that engine by [state transfer](crate::epochs::state_transfer) from the previous epoch | that engine |
 //! | belongs to an earlier epoch that still runs here | that engine |
-//! | is of any other epoch | another member (`forward`) |
+//! | belongs to any other epoch | another member (`forward`) |
 //!
 //! # Guarantees
 //!
-//! Only a member that holds every past epoch says that an exchange has no verdict and gets none (e2e test
-//! `lost_history_is_reported_and_restored`).
+//! Only a member with a copy of every past epoch reports that an exchange has no verdict and will never get one (e2e
+//! test `lost_history_is_reported_and_restored`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ use tonic::{Request, Response, Status};
 use super::forward::{EpochDirection, Forwarder};
 use super::{dropped_by_policy, progress_timeout, state};
 use crate::api::admission::{Admission, Client};
-use crate::api::epoch_engines::{Engines, ActiveEngine, not_begun};
+use crate::api::epoch_engines::{ActiveEngine, Engines, not_begun};
 use crate::api::error::{self, Answer};
 use crate::contact;
 use crate::history;
@@ -140,7 +140,8 @@ impl ExchangeRouter {
             // The deadline may pass before the old members answer.
             let _ = engine.contact.check_time(&admitted, &receipt).await;
         }
-        let _ = timeout(progress_timeout(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
+        let _ =
+            timeout(progress_timeout(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
         true
     }
 
@@ -234,8 +235,8 @@ impl Service for ExchangeRouter {
             engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == Owner::This
         };
         let engine = self.engines.all().into_iter().find(owns);
-        let engine =
-            engine.ok_or_else(|| error::unavailable("the epoch of this exchange is not running on this server"))?;
+        let engine = engine
+            .ok_or_else(|| error::unavailable("the epoch of this exchange is not running on this server"))?;
         engine.exchange.get_share(request).await
     }
 }

@@ -1,9 +1,9 @@
-//! The log in an era that members have begun ([`crate::recovery::apply_log_reset`]).
+//! Resets the Raft log at the start of an era ([`crate::recovery::apply_log_reset`]).
 //!
 //! # Guarantees
 //!
-//! An era begins as a whole or not at all ([`LogStore::begin_era`]). Entries of before stay until they are purged: they tell when they were first
-//! seen, and go on convicting who signed them.
+//! The reset is atomic ([`LogStore::begin_era`]). Earlier entries remain until they are purged: they provide arrival
+//! times, and can still prove equivocation.
 
 use super::{BACK, COMMITTED, Error, GRANTS, HAD, LOST, LogStore, META, PURGED, VOTE, damaged};
 use crate::consensus::codec::Encode as _;

@@ -1,9 +1,9 @@
-//! Cutting off the end of the log, of a node that goes back ([`crate::recovery::fork`]).
+//! Truncates the Raft log to recover from a fork ([`crate::recovery::fork`]).
 //!
 //! # Guarantees
 //!
-//! The plan, the log behind it and its end are changed together or not at all ([`LogStore::cut`]). What was cut off still
-//! convicts a leader that stamps another entry in its place ([`LogStore::truncated_headers`]).
+//! The plan, the entries and the end of the log change atomically ([`LogStore::cut`]). Truncated entries still prove
+//! equivocation by a leader that signs another entry for the same position ([`LogStore::truncated_headers`]).
 
 use std::collections::HashMap;
 
@@ -19,7 +19,7 @@ use super::{
 use crate::consensus::codec::Encode as _;
 use crate::consensus::reset_numbering;
 use crate::consensus::types::{Entry, LogId, Vote};
-use crate::store::{Database, Durability, WriteOps, Order};
+use crate::store::{Database, Durability, Order, WriteOps};
 
 /// Who stamped an entry, and its term and sequence.
 type Place = (KeyId, u64, u64);

@@ -1,12 +1,12 @@
-//! Calls that wait for an entry: so much of each member, and turns among them.
+//! The fair queue of calls that wait for an entry, with a quota per member.
 //!
 //! # Guarantees
 //!
-//! - Whoever hands in more than is ordered fills its own room, and is refused beyond that; others are as soon in an entry as if it had
-//!   handed in one call (test `whoever_floods_fills_its_own_room_and_takes_no_turn_of_others`).
-//! - Of members that always have something waiting, none gets more ordered than another, by weight.
-//! - A call whose caller has gone has neither room nor a turn from the next entry on
-//!   (test `who_has_gone_leaves_its_room_and_its_turn`).
+//! - A member that floods the leader fills only its own quota and is then rejected; it delays the others no more than a
+//!   single call would (test `whoever_floods_fills_its_own_room_and_takes_no_turn_of_others`).
+//! - Members that always have calls waiting get equal shares, by weight.
+//! - A cancelled call releases its quota and its position at the next entry (test
+//!   `who_has_gone_leaves_its_room_and_its_turn`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -128,7 +128,12 @@ mod tests {
     type Callers = Vec<oneshot::Receiver<Result<Vec<CommandResult>, Error>>>;
 
     /// A call of this member with so many commands; whoever waits for it is added to `callers`.
-    fn call(rooms: &MemberQuotas, callers: &mut Callers, from: u16, count: usize) -> Result<QueuedCall, Error> {
+    fn call(
+        rooms: &MemberQuotas,
+        callers: &mut Callers,
+        from: u16,
+        count: usize,
+    ) -> Result<QueuedCall, Error> {
         let demand = Demand { verdict: Verdict::Expired, nro: vec![7; 1000], evidence: None };
         let commands = vec![Command::Party(demand); count];
         let room = rooms.take(from, &commands)?;

@@ -1,4 +1,4 @@
-//! Members that do what no honest one would: a leader that does nothing, and one member that would keep the rest electing.
+//! Byzantine members: a leader that does nothing, and a member that tries to cause endless elections.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -12,12 +12,12 @@ use super::mocks::{WAIT, in_front, may_call, members, options, shown_in_front};
 use crate::consensus::clocks::UnfitToLead;
 use crate::consensus::codec::Encode as _;
 use crate::consensus::failure_detector::tests::suspicion;
-use crate::consensus::vote_grants::tests::granted;
 use crate::consensus::guard::Violation;
 use crate::consensus::guard::tests::stamped;
 use crate::consensus::message::{self, AppendRequest, ElectionRequest, ElectionResponse, MessageHeader};
 use crate::consensus::types::{Entry, LogId, Membership, Vote};
-use crate::consensus::{LogComparison, Error, Handle, Refusal};
+use crate::consensus::vote_grants::tests::granted;
+use crate::consensus::{Error, Handle, LogComparison, Refusal};
 use crate::testing::until;
 
 /// A cluster of four that has worked, its leader, and the others. The leader stays until they are [free](Cluster::free).
@@ -117,7 +117,12 @@ async fn a_leader_that_does_nothing_is_replaced() {
 
 /// What this leader says in this term, which nobody has to show grants for that has shown them before.
 fn says(leader: u64, term: u64, previous: Option<LogId>, entries: Vec<Entry>) -> AppendRequest {
-    AppendRequest { vote: Vote::new_committed(term, leader), prev_log_id: previous, entries, leader_commit: None }
+    AppendRequest {
+        vote: Vote::new_committed(term, leader),
+        prev_log_id: previous,
+        entries,
+        leader_commit: None,
+    }
 }
 
 async fn refused(node: &Handle, from: u64, append: &AppendRequest) -> Violation {
@@ -165,8 +170,10 @@ async fn a_leader_that_breaks_a_rule_as_only_a_liar_does_is_suspected_and_replac
             refused(node, leader, &lie(leader, term + 1)).await;
             let unelected = AppendRequest { vote: Vote::new(term, leader), ..lie(leader, term) };
             refused(node, leader, &unelected).await;
-            let early =
-                AppendRequest { entries: vec![stamped(id(leader, term, 21), 1_000_000)], ..lie(leader, term) };
+            let early = AppendRequest {
+                entries: vec![stamped(id(leader, term, 21), 1_000_000)],
+                ..lie(leader, term)
+            };
             let early = AppendRequest { prev_log_id: Some(id(leader, term, 20)), ..early };
             assert!(matches!(refused(node, leader, &early).await, Violation::Ahead { .. }));
             assert!(node.suspicions().is_empty(), "{:?}", lie(leader, term));

@@ -1,4 +1,4 @@
-//! The ceremony's log under a leader that takes messages and orders none.
+//! The key ceremony's log under a leader that accepts messages but commits none.
 
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
-use crate::ceremony::state_machine::CeremonyMachine;
-use crate::ceremony::service::{MessageProposer, PeerLinks};
-use crate::ceremony::testing;
 use crate::ceremony::leader_probe::ProbeRequester;
+use crate::ceremony::service::{MessageProposer, PeerLinks};
+use crate::ceremony::state_machine::CeremonyMachine;
+use crate::ceremony::testing;
 use crate::consensus::vote_grants::tests::electorate;
 use crate::consensus::{Handle, start};
 use crate::testing::{World, until};

@@ -1,4 +1,4 @@
-//! When elections are called, and when not.
+//! When elections start, and when they do not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

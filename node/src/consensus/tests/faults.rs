@@ -17,15 +17,17 @@ use super::mocks::{
     options, shown_in_front, works,
 };
 use crate::consensus::apply_backlog::MOST;
-use crate::consensus::vote_grants::tests::{electorate, granted};
 use crate::consensus::guard::tests::stamped;
 use crate::consensus::guard::{AHEAD, Violation};
 use crate::consensus::log_store::LogStore;
-use crate::consensus::message::{self, AppendRequest, ElectionRequest, ElectionResponse, MessageHeader, InstallRequest, InstallResponse};
+use crate::consensus::message::{
+    self, AppendRequest, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse, MessageHeader,
+};
 use crate::consensus::snapshot::tests::packed;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
+use crate::consensus::vote_grants::tests::{electorate, granted};
 use crate::consensus::{CHUNK_BYTES, Error, Handle, LogRetention, Options, Refusal, SnapshotError, start};
 use crate::store::{self, Database, Store, Writer};
 
@@ -137,7 +139,8 @@ async fn what_a_guards_rule_refuses_reaches_no_raft() {
     let install = async |last: LogId, members: Membership| {
         let last_membership = StoredMembership::new(Some(first), members);
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership, ..SnapshotMeta::default() };
-        let head = InstallRequest { vote: Vote::new_committed(10, 2), meta, shown: granted([1, 2, 3], 2, 10) };
+        let head =
+            InstallRequest { vote: Vote::new_committed(10, 2), meta, shown: granted([1, 2, 3], 2, 10) };
         let parts = [message::encode(&head).unwrap(), packed(&[b"numbereda page"]).into()];
         let parts = stream::iter(parts.map(Ok::<_, Infallible>));
         timeout(WAIT, handle.install_snapshot(2, parts)).await.expect("no answer to a snapshot")
@@ -437,7 +440,8 @@ async fn breaking(breaks: Store) -> (tempfile::TempDir, Handle, Arc<AtomicBool>)
         Writer::start_with(Disk(db.clone(), write), which, |_| {}).unwrap().0
     };
     let book = Book::new(ledger.clone(), writer(&ledger, Store::Ledger));
-    let log = LogStore::open(log.clone(), writer(&log, Store::Log), fixed_clock(1), LogRetention::default()).unwrap();
+    let log = LogStore::open(log.clone(), writer(&log, Store::Log), fixed_clock(1), LogRetention::default())
+        .unwrap();
     let wire = Wire { from: 1, hub: Arc::default() };
     let handle = start(options(1), electorate(1, 1), log, Arc::new(book), wire).await.unwrap();
     handle.initialize(members(1)).await.unwrap();

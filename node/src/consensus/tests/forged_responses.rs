@@ -1,4 +1,4 @@
-//! A member that answers what no honest one does, to a candidate, to a leader, and to who sends it a snapshot.
+//! A Byzantine member's responses to a candidate, a leader, and the sender of a snapshot.
 
 use std::sync::Arc;
 
@@ -11,14 +11,16 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::mocks::{WAIT, book, fixed_clock, known, log, members, options, shown_in_front, works};
-use crate::consensus::vote_grants::tests::{electorate, granted};
 use crate::consensus::guard::AHEAD;
 use crate::consensus::machine::{self, RecordSink, SnapshotSource};
-use crate::consensus::message::{self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, InstallResponse};
+use crate::consensus::message::{
+    self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallResponse, MessageHeader,
+};
 use crate::consensus::network::{Network, OutgoingSnapshots};
 use crate::consensus::snapshot::SnapshotData;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::{LogId, Vote};
+use crate::consensus::vote_grants::tests::{electorate, granted};
 use crate::consensus::{Member, start};
 
 /// What it says.
@@ -168,7 +170,8 @@ async fn who_takes_a_snapshot_names_no_term_out_of_reach_and_makes_nobody_leader
     let own = Vote::new_committed(3, 1);
     // What openraft hears of a member's answer to a snapshot of this node's; nothing if it is refused.
     let hears = async |member: u64, vote: Vote| {
-        let network = Network::new(Taker(vote), options.heartbeat, OutgoingSnapshots::default(), known.clone());
+        let network =
+            Network::new(Taker(vote), options.heartbeat, OutgoingSnapshots::default(), known.clone());
         let mut connection = { network }.new_client(member, &super::mocks::member(member)).await;
         let snapshot = Box::new(SnapshotData::Made(Arc::new(Blank)));
         let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot };

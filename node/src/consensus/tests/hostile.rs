@@ -1,4 +1,4 @@
-//! Hostile bytes for all that Raft reads, and a false leader's entries for Raft itself.
+//! Fuzzing of everything that Raft parses, and of Raft itself with a Byzantine leader's entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -14,14 +14,17 @@ use super::mocks::{Server, fixed_clock, in_front, member, shown_in_front, works}
 use crate::consensus::Refusal;
 use crate::consensus::codec::tests::entries;
 use crate::consensus::codec::{self, Encode};
-use crate::consensus::vote_grants::TermGrants;
-use crate::consensus::vote_grants::tests::granted;
 use crate::consensus::guard::{self, Violation};
-use crate::consensus::message::{self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, InstallRequest, InstallResponse};
+use crate::consensus::message::{
+    self, AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest, InstallResponse,
+    MessageHeader,
+};
 use crate::consensus::snapshot;
 use crate::consensus::types::{
     Entry, LogId, Member, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
 };
+use crate::consensus::vote_grants::TermGrants;
+use crate::consensus::vote_grants::tests::granted;
 
 fn log_id(index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(3, 2), index)
@@ -92,12 +95,18 @@ fn what_raft_reads_from_peers_and_from_disk() {
         sent("raft-append", &append()).memory(12, 256 << 10),
         sent("raft-appended", &AppendResponse::PartialSuccess(Some(log_id(5)))),
         sent("raft-elect", &elect),
-        sent("raft-elected", &ElectionResponse { vote: Vote::new(4, 1), vote_granted: true, last_log_id: None }),
+        sent(
+            "raft-elected",
+            &ElectionResponse { vote: Vote::new(4, 1), vote_granted: true, last_log_id: None },
+        ),
         sent("raft-install", &install),
         sent("raft-installed", &InstallResponse::new(Vote::new(4, 1))),
         Target::one_encoding("raft-front", front)
             .seed(shown_in_front(granted([1], 2, 3), &Bytes::from_static(b"message"))),
-        value("raft-grants", &TermGrants { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() }),
+        value(
+            "raft-grants",
+            &TermGrants { term: 3, grants: [(1, granted([1], 2, 3)), (2, Bytes::new())].into() },
+        ),
     ]);
 }
 
@@ -130,16 +139,11 @@ fn a_snapshots_stream() {
 
 #[test]
 fn what_the_guard_lets_through() {
-    let places = &[
-        "entry",
-        "the term",
-        "in the name of node",
-        "acts as leader",
-        "requests votes",
-        "the membership",
-    ];
+    let places =
+        &["entry", "the term", "in the name of node", "acts as leader", "requests votes", "the membership"];
     let append = |bytes: &[u8]| -> Result<(), String> {
-        let read: AppendRequest = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
+        let read: AppendRequest =
+            message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
         guard::check_append(2, &read).map_err(|error| error.to_string())?;
         // What openraft goes on from.
         let numbers = [read.prev_log_id, read.leader_commit].into_iter().flatten();
@@ -150,13 +154,15 @@ fn what_the_guard_lets_through() {
         Ok(())
     };
     let elect = |bytes: &[u8]| -> Result<(), String> {
-        let read: ElectionRequest = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
+        let read: ElectionRequest =
+            message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
         guard::check_vote(2, &read).map_err(|error| error.to_string())?;
         assert!(read.vote.leader_id.term < u64::MAX);
         Ok(())
     };
     let install = |bytes: &[u8]| -> Result<(), String> {
-        let read: InstallRequest = message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
+        let read: InstallRequest =
+            message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
         guard::check_install(2, &read).map_err(|error| error.to_string())?;
         let members = read.meta.last_membership.log_id();
         for id in read.meta.last_log_id.into_iter().chain(*members) {

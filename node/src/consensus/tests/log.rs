@@ -1,4 +1,4 @@
-//! What the log keeps beyond openraft's suite.
+//! Properties of the log that openraft's suite does not cover.
 
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
@@ -6,10 +6,10 @@ use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader as _};
 
 use super::mocks::{self, Disk, Noted, fixed_clock, note, open};
 use crate::consensus::LogRetention;
-use crate::consensus::vote_grants::TermGrants;
 use crate::consensus::log_store::{Error, LogStore};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
-use crate::store::{Column, Database, Durability, Handle, WriteOps, Store, Writer};
+use crate::consensus::vote_grants::TermGrants;
+use crate::store::{Column, Database, Durability, Handle, Store, WriteOps, Writer};
 use crate::testing::until;
 
 const ENTRIES: Column = Column::new("entries");
@@ -29,7 +29,8 @@ async fn database(folder: &tempfile::TempDir) -> (Database, Handle) {
 async fn an_entry_keeps_the_time_at_which_it_was_first_seen() {
     let folder = tempfile::tempdir().unwrap();
     let (db, writer) = database(&folder).await;
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1000), LogRetention::default()).unwrap();
+    let mut log =
+        LogStore::open(db.clone(), writer.clone(), fixed_clock(1000), LogRetention::default()).unwrap();
     log.blocking_append([entry(1, 0, 1), entry(1, 1, 1)]).await.unwrap();
     // The clock goes on, this node restarts, another leader rewrites the second entry.
     let mut log = LogStore::open(db, writer, fixed_clock(2000), LogRetention::default()).unwrap();
@@ -105,7 +106,8 @@ async fn a_snapshot_that_was_not_installed_makes_nobody_forget_what_it_has() {
 async fn a_damaged_or_missing_entry_is_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let (db, writer) = database(&folder).await;
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
+    let mut log =
+        LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
     log.blocking_append((0..5).map(|index| entry(1, index, 1))).await.unwrap();
     let change = async |fill: &dyn Fn(&mut WriteOps)| {
         let mut ops = WriteOps::new();
@@ -136,7 +138,8 @@ async fn a_damaged_or_missing_entry_is_an_error() {
 async fn the_id_of_an_entry_is_told_by_its_front() {
     let folder = tempfile::tempdir().unwrap();
     let (db, writer) = database(&folder).await;
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
+    let mut log =
+        LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
     log.blocking_append([entry(1, 0, 1), entry(2, 1, 4 << 20)]).await.unwrap();
     let id = |term, index| Some(entry(term, index, 0).log_id);
     assert_eq!([0, 1, 2].map(|index| log.id(index).unwrap()), [id(1, 0), id(2, 1), None]);
@@ -158,7 +161,8 @@ async fn all_that_is_written_is_synced() {
     let noted = Noted::default();
     let disk = Disk(db.clone(), note(&noted));
     let (writer, _) = Writer::start_with(disk, Store::Log, |_| {}).unwrap();
-    let mut log = LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
+    let mut log =
+        LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
     let last = LogId::new(CommittedLeaderId::new(1, 1), 1);
     log.blocking_append([entry(1, 0, 1), entry(1, 1, 1)]).await.unwrap();
     log.save_vote(&Vote::new(1, 1)).await.unwrap();

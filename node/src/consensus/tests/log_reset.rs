@@ -1,4 +1,4 @@
-//! A node that begins an era: its three databases together.
+//! A log reset, across all three databases.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,9 @@ async fn an_era_begins_whenever_a_node_is_killed() {
             let held = |sequence| fork::held(to, sequence, &world.view, ledger, log).map(|(left, _)| left);
             let (last, left) = fork::newest(to, 1, ledger, held).unwrap();
             witness.leave(&left).await.unwrap();
-            let footing = crate::consensus::reset_numbering::ResetPosition::new(3, is_whole, parts.voters.clone()).unwrap();
+            let footing =
+                crate::consensus::reset_numbering::ResetPosition::new(3, is_whole, parts.voters.clone())
+                    .unwrap();
             ledger.undo_into(last, &footing).await.unwrap();
         }
         let begun = begins::resume_by(1, &parts).await.unwrap().unwrap();

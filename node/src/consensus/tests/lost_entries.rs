@@ -1,4 +1,4 @@
-//! A member whose log lacks what it had confirmed.
+//! A follower that has lost entries which it had acknowledged.
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -65,7 +65,9 @@ async fn a_lost_log_commits_nothing_for_others() {
         "three of seven have it, and it would seem to be four"
     );
     assert!(hears(4, 4, 11, AppendResponse::Success).await, "the next leader counts anew");
-    assert!(hears(2, 4, 11, AppendResponse::Success).await && !hears(2, 4, 12, AppendResponse::Conflict).await);
+    assert!(
+        hears(2, 4, 11, AppendResponse::Success).await && !hears(2, 4, 12, AppendResponse::Conflict).await
+    );
     assert!(hears(4, 4, 12, AppendResponse::Success).await, "nobody has all others take turns");
 }
 

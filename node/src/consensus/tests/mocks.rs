@@ -1,4 +1,4 @@
-//! Doubles: a machine that keeps a book of all proposals, and a network within the process.
+//! Test doubles: a state machine that records all proposals, and an in-process network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -16,22 +16,23 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use crate::consensus::clocks::{SkewPolicy, Clocks};
-use crate::consensus::follower_acks::FollowerAcks;
+use crate::consensus::clocks::{Clocks, SkewPolicy};
 use crate::consensus::failure_detector::FailureDetector;
-use crate::consensus::vote_grants::VoteGrants;
-use crate::consensus::vote_grants::tests::electorate;
+use crate::consensus::follower_acks::FollowerAcks;
+use crate::consensus::leader_transfer::Transfers;
 use crate::consensus::log_store::{Clock, LogStore};
 use crate::consensus::machine::{
-    self, AppliedPosition, CommittedEntry, Machine, Records, Snapshot, Snapshots, SnapshotSource, StagedSnapshot,
+    self, AppliedPosition, CommittedEntry, Machine, Records, Snapshot, SnapshotSource, Snapshots,
+    StagedSnapshot,
 };
 use crate::consensus::message::{self, AppendRequest, AppendResponse, ElectionResponse, MessageHeader};
 use crate::consensus::network::PeerState;
-use crate::consensus::leader_transfer::Transfers;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::types::Vote;
+use crate::consensus::vote_grants::VoteGrants;
+use crate::consensus::vote_grants::tests::electorate;
 use crate::consensus::{self, Handle, LogRetention, Member, Options, Refusal, start};
-use crate::store::{self, Column, Database, Durability, MemoryBudget, WriteOps, Order, Sink, Store, Writer};
+use crate::store::{self, Column, Database, Durability, MemoryBudget, Order, Sink, Store, WriteOps, Writer};
 
 const PAGES: Column = Column::new("pages");
 const META: Column = Column::new("meta");

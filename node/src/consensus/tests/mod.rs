@@ -1,19 +1,19 @@
-//! Tests of the whole room: openraft's own storage suite, kills, and clusters in one process.
+//! Tests of the whole module: openraft's storage suite, kills, and in-process clusters.
 
-mod forged_responses;
-mod truncation;
+mod byzantine;
 mod ceremony;
 mod cluster;
-mod lost_entries;
-pub(super) mod mocks;
 mod elections;
-mod log_reset;
 mod faults;
+mod forged_responses;
 mod hostile;
 mod kill;
-mod byzantine;
 mod log;
+mod log_reset;
+mod lost_entries;
+pub(super) mod mocks;
 mod purge;
+mod resumed_snapshots;
 mod suite;
 mod transfer;
-mod resumed_snapshots;
+mod truncation;

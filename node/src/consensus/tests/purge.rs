@@ -1,4 +1,4 @@
-//! A log that is purged, and nodes that come back behind it.
+//! Log compaction, and servers that return after their entries were purged.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -100,7 +100,8 @@ async fn old_entries_are_purged_whatever_their_size() {
         Arc::new(move || fairpost_proto::ids::Timestamp::from_millis(*now.lock()).unwrap())
     };
     let keep = LogRetention { bytes: 0, time: Duration::from_secs(60) };
-    let server = Server::keeping(folder.path(), 1, &hub, clock, LogRetention { bytes: 1 << 30, ..keep }).await;
+    let server =
+        Server::keeping(folder.path(), 1, &hub, clock, LogRetention { bytes: 1 << 30, ..keep }).await;
     server.handle.initialize(members(1)).await.unwrap();
     propose(&[&server], Bytes::from_static(b"old")).await;
     let _purging = purging(&server.handle, &From::new(From::NOTHING));

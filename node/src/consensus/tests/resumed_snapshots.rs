@@ -1,4 +1,4 @@
-//! Snapshots for a server that has a part of them already.
+//! Resuming a snapshot of which the receiver already has a part.
 
 use std::future::ready;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Leaders that hand their lead over.
+//! Leadership transfers.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use openraft::CommittedLeaderId;
 
 use super::cluster::Cluster;
 use super::mocks::{Hub, shown_in_front};
-use crate::consensus::vote_grants::{self, VoteGrants};
 use crate::consensus::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use crate::consensus::types::{LogId, Vote};
-use crate::consensus::{TransferDeclined, Handle};
+use crate::consensus::vote_grants::{self, VoteGrants};
+use crate::consensus::{Handle, TransferDeclined};
 use crate::testing::until;
 
 const REST: Duration = Duration::from_secs(600);

@@ -1,4 +1,4 @@
-//! A node that goes back: its three databases together.
+//! Truncating a fork, across all three databases.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::consensus::machine::{CommittedEntry, Machine as _, Snapshot};
 use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::keys::NoShare;
 use crate::ledger::{Exchanges as _, State, round};
-use crate::machine::{SnapshotBoundary, LedgerMachine};
+use crate::machine::{LedgerMachine, SnapshotBoundary};
 use crate::members::NoMembers;
 use crate::recovery::fork::equivocation::EntryHeaders;
 use crate::recovery::fork::{self, Resubmitter, TruncationStep};
@@ -204,7 +204,8 @@ async fn a_node_goes_back_whenever_it_is_killed() {
             assert_eq!(node.planned().await, Some(to));
             let most = if done % 2 == 0 { 1 } else { usize::MAX };
             let Node { world, ledger, log, witness, .. } = &node;
-            let cut = fork::truncate_fork_in_steps(most, to, &world.view, ledger, log, witness).await.unwrap();
+            let cut =
+                fork::truncate_fork_in_steps(most, to, &world.view, ledger, log, witness).await.unwrap();
             assert_eq!(witness.times_left().unwrap(), 1, "however many steps it takes");
             assert_eq!(node.log.planned().unwrap(), None);
             // Before the first entry stand Raft's own.

@@ -1,17 +1,18 @@
-//! The hand-over by claims, of levels 2 and 3.
+//! The handover at levels 2 and 3, in which each old member claims the exchanges that it may have voted for.
 //!
 //! # Specification
 //!
-//! 1. **Stop.** When the next epoch begins, the server has nothing new ordered. It first needs to know what the epoch
-//!    before has left to it.
-//! 2. **Close.** Once it has all that the leader has ordered, it writes its [claims](ClaimedExchanges): what it has voted for, what
-//!    stands in its ledger, and what earlier epochs have not left. It votes for nothing else from then on. The next epoch
-//!    [takes over](crate::epochs::fetch_claims) what a quorum leaves.
-//! 3. **Settle.** It has the token of each exchange that it may have voted for.
-//! 4. **Erase**, once a quorum has settled. Each certificate has an honest voter among those, and that one has the token.
+//! 1. **Stop.** When the next epoch begins, the server submits no new commands. It first needs to know which exchanges
+//!    it received from the previous epoch.
+//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](ClaimedExchanges): the
+//!    exchanges that it voted for, those in its ledger, and those that earlier epochs retained. It then votes for no
+//!    others. The next epoch [takes over](crate::epochs::fetch_claims) those that a quorum does not claim.
+//! 3. **Settle.** It obtains the token of each exchange that it may have voted for.
+//! 4. **Erase** the key share once a quorum has settled. That quorum includes an honest voter of every certificate,
+//!    which has the token.
 //!
-//! Waiting for the leader decides nothing. It has honest members claim the same: an exchange that only some of them claim
-//! may get no verdict.
+//! Waiting for the leader is not needed for safety. It makes honest members claim the same exchanges; one that only
+//! some of them claim may get no verdict.
 //!
 //! # Guarantees
 //!
@@ -29,9 +30,9 @@ use fairpost_proto::ids::ExchangeId;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::info;
 
-use super::{Error, EpochHandover, Options};
-use crate::epochs::fetch_claims::ClaimFetcher;
+use super::{EpochHandover, Error, Options};
 use crate::epochs::backoff::{self, Backoff, persist};
+use crate::epochs::fetch_claims::ClaimFetcher;
 use crate::ledger::{ClaimedExchanges, HandoverStage, epoch_claims};
 use crate::store::IdPage;
 use crate::witness::store::Index;
@@ -80,9 +81,14 @@ impl EpochHandover {
         let _voting = witness.pause_voting().await;
         ledger.tenure().reach(HandoverStage::Closing);
         let own = self.clone();
-        let claims = persist("writing the list of exchanges that this server claims", move || own.write_claims()).await;
-        info!(bytes = claims.size(), "epoch closed: the next epoch's members take over the exchanges that this server \
-            has not claimed");
+        let claims =
+            persist("writing the list of exchanges that this server claims", move || own.write_claims())
+                .await;
+        info!(
+            bytes = claims.size(),
+            "epoch closed: the next epoch's members take over the exchanges that this server \
+            has not claimed"
+        );
         ledger.tenure().reach(HandoverStage::Closed(Arc::new(claims)));
     }
 

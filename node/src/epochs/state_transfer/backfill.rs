@@ -1,11 +1,11 @@
-//! A new member inherits everything that the old ones know and its history lacks, so that they can go.
+//! A new member imports everything that the old members know and its history lacks, so that they can be shut down.
 //!
 //! # Guarantees
 //!
-//! - Members that stay exchange only the ids beyond the log that they share. A member that did not know all earlier
-//!   epochs gets every id once.
-//! - An endless list from a Byzantine member delays nothing and fills no disk: lists are followed side by side until
-//!   `q` have ended, and an id is stored only for what a quorum's closings show.
+//! - Continuing members exchange only the IDs beyond their common log. A member that lacked earlier epochs gets every
+//!   ID once.
+//! - An endless list from a Byzantine member causes no delay and fills no disk: lists are read concurrently until `q`
+//!   have ended, and an ID is stored only if a quorum's closings support it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +110,9 @@ impl StateImporter {
             match self.follow(place, &mut request).await {
                 Ok(since) => return since,
                 Err(Error::Call(status)) if status.code() == Code::InvalidArgument => request.cursor.clear(),
-                Err(error) => debug!(place, %error, "a member of the previous epoch sent an incomplete list of exchanges"),
+                Err(error) => {
+                    debug!(place, %error, "a member of the previous epoch sent an incomplete list of exchanges")
+                }
             }
             pauses.pause().await;
         }

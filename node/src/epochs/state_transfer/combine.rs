@@ -1,4 +1,4 @@
-//! What the closings of a quorum say of an exchange that has no token in any of them. Pure.
+//! Combines a quorum's reports (closings) on an exchange for which none has a token. Pure.
 
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::leaf::Round;

@@ -1,4 +1,4 @@
-//! An old member tells the next ones what it knows.
+//! A member of the old epoch reports its state to the new members.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{Error, StateImporter};
 use crate::epochs::backoff::Backoff;
 use crate::history;
 use crate::host::background;
-use crate::ledger::{PreviousEpochState as _, Exchanges as _};
+use crate::ledger::{Exchanges as _, PreviousEpochState as _};
 use crate::members::error;
 use crate::store::{IdPage, Ledger};
 use crate::witness;
@@ -117,7 +117,10 @@ impl StateExporter {
                 .or(unknown_until(inheritance, has_given_up).map(InheritedState::nothing)),
             None => {
                 let kept = self.ledger.tenure().claimed_before();
-                Some(InheritedState { is_blocked: kept.has(exchange)?, ..InheritedState::nothing(kept.since) })
+                Some(InheritedState {
+                    is_blocked: kept.has(exchange)?,
+                    ..InheritedState::nothing(kept.since)
+                })
             }
         };
         let record = self.history.find(exchange)?;
@@ -151,7 +154,9 @@ impl StateExporter {
                         Some(Arc::new(Outside { edition, name: rand::random(), exchanges }));
                     while self.ledger.edition() == edition && changed.changed().await.is_ok() {}
                 }
-                Err(error) => warn!(%error, "failed to list this epoch's exchanges for the next epoch's members"),
+                Err(error) => {
+                    warn!(%error, "failed to list this epoch's exchanges for the next epoch's members")
+                }
             }
             pauses.pause().await;
         }

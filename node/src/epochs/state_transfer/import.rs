@@ -1,4 +1,4 @@
-//! A new member asks the old ones about one exchange, and keeps what they say.
+//! A new member asks the old members about one exchange, and stores the result.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -32,7 +32,7 @@ use super::Error;
 use super::combine::{Summary, combine};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
-use crate::ledger::{PreviousEpochState, Ownership};
+use crate::ledger::{Ownership, PreviousEpochState};
 use crate::members::{self, calls::connect};
 use crate::messages::EVIDENCE;
 use crate::witness::records::{InheritedState, Receipt};
@@ -115,7 +115,8 @@ impl StateImporter {
         self.trust.view().epoch()
     }
 
-    /// The [`InheritedState::since`] of all exchanges, once everything is inherited. That rests on the history, so it does
+    /// The [`InheritedState::since`] of all exchanges, once everything is inherited. That rests on the history, so it
+    /// does
     /// not count while this has fewer verdicts than it had then.
     pub fn complete_since(&self) -> Option<Timestamp> {
         let (since, verdicts) = *self.completion.get()?;
@@ -178,7 +179,8 @@ impl StateImporter {
                 }
                 Err(status) if is_own && is_transient(&status) => return Err(status.into()),
                 Err(status) => {
-                    debug!(%exchange, place, %status, "a member of the previous epoch did not report the state of an exchange")
+                    debug!(%exchange, place, %status, "a member of the previous epoch did not report the state of \
+                        an exchange")
                 }
             }
         }

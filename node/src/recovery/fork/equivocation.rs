@@ -1,21 +1,21 @@
-//! Convicting the leader that made the log fork: what was cut off here is compared with what the others have.
+//! Proves equivocation by the leader that caused a fork, by comparing truncated entries with the other members' logs.
 //!
 //! # Specification
 //!
-//! Where each honest member was shown something else, none of them sees two entries for one term and sequence: all go back, and
-//! what comes next is another leader's. So a member that has left a branch shows the heads of what was cut off from its log to
-//! each of the others, until it has answered once. That one answers with what it has, or had, in the same places. Now both have
-//! both signatures.
+//! If each honest member received a different entry, none sees two for one term and sequence number: all truncate, and
+//! the next entries come from another leader. So after truncating, a member sends the removed headers to every other
+//! member until it has answered once. The answer contains the headers that the other has, or had, at the same
+//! positions. Both then have both signatures.
 //!
 //! # Guarantees
 //!
-//! - Whoever made a fork, in one term, among members that can talk is convicted at all of them
-//!   (`three_who_were_shown_three_things_find_together_again`). Two entries of two terms contradict nothing: Raft replaces what was not
-//!   committed, and nobody signs that it was.
-//! - Nobody is convicted by what others made up: both signatures are checked, and then all that a judge checks
+//! - A leader that forked the log within one term is convicted by all connected members
+//!   (`three_who_were_shown_three_things_find_together_again`). Entries of different terms prove nothing: Raft replaces
+//!   uncommitted entries, and commits are not signed.
+//! - Forged evidence convicts nobody: both signatures and the complete proof are verified
 //!   (`heads_that_contradict_each_other_convict_and_others_do_not`).
-//! - For one call no entry is read twice, and none for what its signer has not signed: an entry may have megabytes, and whoever names it
-//!   needs a few bytes ([`EntryHeaders::compare`]).
+//! - One call reads no entry twice, and none for a header with an invalid signature, because an entry may be megabytes
+//!   and naming it takes a few bytes ([`EntryHeaders::compare`]).
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -93,7 +93,9 @@ impl EntryHeaders {
             let answer = loop {
                 match others.compare(member, heads.to_vec()).await {
                     Ok(answer) => break answer,
-                    Err(problem) => debug!(member, problem, "failed to compare the truncated entries with a member's log"),
+                    Err(problem) => {
+                        debug!(member, problem, "failed to compare the truncated entries with a member's log")
+                    }
                 }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(LONGEST);

@@ -1,4 +1,4 @@
-//! What operators had ordered in a branch that a node left: it is ordered again, since they were told that it is done.
+//! Resubmits operators' commands from a truncated fork, because the operators were told that they succeeded.
 
 use fairpost_proto::entry::{Command, Entry};
 use fairpost_proto::ids::Digest;
@@ -66,8 +66,12 @@ pub(super) async fn resubmit(
         }
         for (_, command) in &left {
             match orders.order(command.clone()).await {
-                Ok(()) => info!("the leader reports that an operator command from the truncated fork is committed again"),
-                Err(problem) => debug!(problem, "an operator command from the truncated fork is not committed again yet"),
+                Ok(()) => info!(
+                    "the leader reports that an operator command from the truncated fork is committed again"
+                ),
+                Err(problem) => {
+                    debug!(problem, "an operator command from the truncated fork is not committed again yet")
+                }
             }
         }
         // No event tells when it would be ordered, or that a leader has lied.

@@ -1,4 +1,5 @@
-//! From every state in which a liar can leave three honest members, they find together: with the rules that ship, in made-up time.
+//! Model check: from every state that a Byzantine member can produce, three honest members converge. It runs the
+//! production rules in simulated time.
 
 use super::*;
 use crate::testing::{World, after};

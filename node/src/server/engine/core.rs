@@ -1,4 +1,4 @@
-//! The parts of an engine that decide: Raft's log, the ledger's state machine, the witness, and the way of a request.
+//! The core of an engine: the Raft log, the ledger's state machine, the witness, and the request coordinator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::consensus::{self, Electorate, purge, sequencer};
 use crate::contact::RequestCoordinator;
 use crate::contact::leader_probes::{self, LeaderProbes};
 use crate::contact::progress_timers::Timers;
-use crate::epochs::state_transfer::StateImporter;
-use crate::epochs::epoch_files::{ConfirmedView, Files};
 use crate::epochs::change_driver;
+use crate::epochs::epoch_files::{ConfirmedView, Files};
+use crate::epochs::state_transfer::StateImporter;
 use crate::host::clock;
-use crate::keys::{ShareAvailability, KeySource};
+use crate::keys::{KeySource, ShareAvailability};
 use crate::ledger::HandoverStage;
 use crate::machine::{self, LedgerMachine};
 use crate::members::{MemberClients, Members};
@@ -34,7 +34,7 @@ use crate::server::raft_log_access::WitnessLogReader;
 use crate::store::WriteMode;
 use crate::witness::collect_shares::Collector;
 use crate::witness::records::SigningState;
-use crate::witness::{self, ForkSignals, blame, combine_shares, token_replication, rounds};
+use crate::witness::{self, ForkSignals, blame, combine_shares, rounds, token_replication};
 
 /// How many entries without a certificate the witness keeps in memory: a few kilobytes each.
 const INCOMPLETE: usize = 4096;
@@ -79,7 +79,9 @@ pub(super) async fn start(
     let members = Arc::clone(&peers) as Arc<dyn Members>;
     let machine = LedgerMachine::new(Arc::clone(&view), ledger.clone(), Arc::clone(&members));
     let machine = machine.ending(machine::SnapshotBoundary::new(witness_store.clone(), log.clone()));
-    let machine = machine.agreeing(era.as_ref().map(apply_log_reset::agreed).transpose().map_err(apply_log_reset::Error::from)?);
+    let machine = machine.agreeing(
+        era.as_ref().map(apply_log_reset::agreed).transpose().map_err(apply_log_reset::Error::from)?,
+    );
     let strange = machine.highest_conflict();
     let raft = Box::pin(start_raft(setting, &log, machine, &peers)).await?;
 
@@ -205,10 +207,20 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Sto
         log.mark_rolled_back();
     }
     let voters = Electorate::new(view, Arc::clone(identity)).members();
-    let era = apply_log_reset::resume(&apply_log_reset::ResetContext { view, ledger, log: &log, witness: &witness, voters }).await?;
+    let era = apply_log_reset::resume(&apply_log_reset::ResetContext {
+        view,
+        ledger,
+        log: &log,
+        witness: &witness,
+        voters,
+    })
+    .await?;
     if let Some(to) = fork::planned(ledger, &log, &witness).await? {
         let entries = fork::truncate_fork(to, view, ledger, &log, &witness).await?;
-        warn!(to, entries, "truncated the forked log: the other members' entries will replace the removed ones");
+        warn!(
+            to,
+            entries, "truncated the forked log: the other members' entries will replace the removed ones"
+        );
     }
     Ok(Stores { log, witness, signing, era })
 }

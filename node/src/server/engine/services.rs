@@ -1,4 +1,4 @@
-//! The parts of an engine that face outwards: its hand-over, what it reports of itself, and its gRPC services.
+//! The outward-facing parts of an engine: epoch handover, status reporting, and gRPC services.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -27,11 +27,11 @@ use crate::api::tokens::TokensService;
 use crate::api::watch::Watchers;
 use crate::ceremony::Paths;
 use crate::ceremony::service::{CeremonyService, Stage};
-use crate::epochs::sign_next_view::NextViewSigner;
-use crate::epochs::handover::{self, EpochHandover};
-use crate::epochs::epoch_files::Files;
 use crate::epochs::change_driver::ChangeDriver;
+use crate::epochs::epoch_files::Files;
+use crate::epochs::handover::{self, EpochHandover};
 use crate::epochs::next_epoch::NextEpoch;
+use crate::epochs::sign_next_view::NextViewSigner;
 use crate::server::Error;
 use crate::space;
 use crate::telemetry::health::{self, Health};

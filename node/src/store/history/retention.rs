@@ -1,10 +1,10 @@
-//! Dropping what persons signed from the history store, once the retention period of its epoch is over.
+//! Deletes the parties' signed statements from the history store when their epoch's retention period is over.
 
 use fairpost_proto::ids::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{EpochState, History, KEPT, StoredLeaf, RECORDS, key};
-use crate::store::{Error, WriteOps, Order};
+use super::{EpochState, History, KEPT, RECORDS, StoredLeaf, key};
+use crate::store::{Error, Order, WriteOps};
 
 /// How many leaves or records are dropped in one write, about.
 const STEP: u64 = 1024;

@@ -64,7 +64,9 @@ fn a_diverging_log_loses_no_verdict() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     let put = |numbers: &[u8]| {
-        history.put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap()
+        history
+            .put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true))
+            .unwrap()
     };
     assert!(put(&[1, 2]));
     assert!(!put(&[1, 3, 4]));
@@ -99,7 +101,9 @@ fn retention_removes_statements_from_the_files() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     for numbers in [&[1, 2][..], &[1, 3]] {
-        history.put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true)).unwrap();
+        history
+            .put_entries(&world.view, AppendMode::From("n1"), log(&world, numbers, &[0, 1, 2], true))
+            .unwrap();
     }
     let is_in_a_file = || {
         let files = std::fs::read_dir(History::path(directory.path())).unwrap().flatten();

@@ -1,14 +1,14 @@
-//! Alarms, each with its kind, and those of which operators have said that they know.
+//! Alarms, and their acknowledgement by operators.
 //!
 //! # Specification
 //!
-//! An **acknowledgement** covers one kind of alarm of one member, or of the whole cluster, until a time. Another kind, or another
-//! member's, is as loud as ever. Members keep them, and tell them with their status.
+//! An **acknowledgement** silences one kind of alarm for one member, or for the whole cluster, until a given time.
+//! Other kinds and members are unaffected. Members store acknowledgements, and report them with their status.
 //!
 //! # Guarantees
 //!
-//! One counts that more than `f` members tell in the same words: at least one of those is honest, and operators have told it so. So no
-//! liar can make an alarm quiet (test `a_liar_acknowledges_nothing`).
+//! An acknowledgement counts only if more than `f` members report it identically, so that an honest one received it
+//! from an operator. A Byzantine member cannot silence an alarm (test `a_liar_acknowledges_nothing`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

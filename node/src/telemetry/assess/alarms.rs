@@ -1,4 +1,4 @@
-//! What somebody should look at, in plain words.
+//! Derives alarms and their messages from the members' status.
 
 mod kind;
 
@@ -9,7 +9,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;
 
 use super::{Answer, Node, Share, expiry};
-use crate::host::usage::{ROOMY, FreeSpaceLevel};
+use crate::host::usage::{FreeSpaceLevel, ROOMY};
 
 pub use kind::Kind;
 
@@ -217,7 +217,10 @@ fn blamed<'v>(view: &'v View, answers: &[(&str, &Answer)]) -> impl Iterator<Item
     let named = view.members().iter().map(move |member| (member.name.as_str(), by(&member.name)));
     named.filter(|(_, by)| !by.is_empty()).map(|(name, by)| {
         let verb = if by.len() == 1 { "blames" } else { "blame" };
-        (name, format!("{} {verb} {name} for Byzantine behaviour; see fairpostctl blame list", by.join(" and ")))
+        (
+            name,
+            format!("{} {verb} {name} for Byzantine behaviour; see fairpostctl blame list", by.join(" and ")),
+        )
     })
 }
 

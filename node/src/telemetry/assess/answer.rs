@@ -1,4 +1,4 @@
-//! What came of asking a member, cut to size.
+//! A member's status response, sanitized and limited in size.
 
 use std::error::Error as _;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Past epochs: whether they have handed over, and how many of the current members hold them.
+//! Past epochs: whether their handover is complete, and how many current members have a copy.
 //!
 //! # Guarantees
 //!
-//! The cluster is fine only when no machine outside the newest view is needed any more (test
+//! The cluster is fine only when no machine outside the newest view is still needed (test
 //! `fine_requires_hand_over_and_enough_holders`).
 
 use fairpost_api::v1::{Holding, HoldingState, NodeStatus};

@@ -1,29 +1,29 @@
-//! From the members' answers to the state of the cluster: what `fairpostctl status` and the status page show. Pure.
+//! Derives the cluster's health from the members' responses, for `fairpostctl status` and the status page. Pure.
 //!
 //! # Specification
 //!
-//! A member that did not answer counts as down. A node can take part in a verdict if it answers, its Raft runs and its
-//! share works; it takes `q` such nodes, and a leader, or a majority that votes in elections. The **margin** is how many more
-//! nodes may fail before there is no verdict.
+//! A member that did not answer counts as down. A server can contribute to a verdict if it answers, its Raft runs and
+//! its key share works. A verdict requires `q` such servers, and a leader or a majority that can elect one. The
+//! **margin** is how many more servers may fail before quorum is lost.
 //!
 //! | state | when |
 //! |---|---|
-//! | fine | every member is ready and nothing alarms |
-//! | degraded | verdicts are reached, and something is wrong |
+//! | fine | every member is ready, and there are no alarms |
+//! | degraded | verdicts are reached, but something is wrong |
 //! | no quorum | no verdict can be reached now |
 //! | unreached | nobody answered |
 //!
 //! # Guarantees
 //!
-//! What answers say is shown, not believed: no answer of one node makes another node look better ([`Report::new`];
-//! test `a_node_that_is_down_counts_as_down_whatever_others_say`). Texts from a node are short and steer no terminal
-//! ([`Answer::new`]; test `what_a_hostile_node_says_is_cut_and_cleaned`).
+//! Responses are displayed but not trusted: no server's response makes another look healthier ([`Report::new`]; test
+//! `a_node_that_is_down_counts_as_down_whatever_others_say`). Text from a server is truncated and stripped of control
+//! characters ([`Answer::new`]; test `what_a_hostile_node_says_is_cut_and_cleaned`).
 
 mod acknowledged;
 mod alarms;
 mod answer;
-mod reconfiguration;
 mod history;
+mod reconfiguration;
 
 use std::collections::BTreeMap;
 
@@ -33,11 +33,11 @@ use fairpost_proto::view::View;
 use serde::Serialize;
 
 pub use acknowledged::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
-pub use alarms::{Kind, node_problem, authority};
+pub use alarms::{Kind, authority, node_problem};
 pub(super) use answer::clean;
 pub use answer::{Answer, Probe, explain};
-pub use reconfiguration::ChangeUnderWay;
 pub use history::{EarlierEpoch, EpochHistory, FetchProgress};
+pub use reconfiguration::ChangeUnderWay;
 
 const VERSION: u32 = 1;
 /// Roles in which a node's Raft runs and votes in elections.

@@ -1,4 +1,4 @@
-//! A change that members have been given, and whose epoch has not begun.
+//! A reconfiguration in progress: members have received it, but its epoch has not begun.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Given the members' answers, then this state, margin and these alarms.
+//! Tests of the state, margin and alarms derived from the members' responses.
 
 use std::time::Duration;
 
@@ -81,7 +81,11 @@ fn an_epoch_that_ends_by_halves_alarms() {
     };
     let half = once(|probes| status(probes, 0).next_epoch = next(false));
     assert_eq!((half.state, &half.next_epoch_from), (State::Degraded, &None));
-    assert!(half.alarms[0].contains("n1 has signed a reconfiguration that ends its epoch at 2027-01-15T08:00:00Z"), "{half:?}");
+    assert!(
+        half.alarms[0]
+            .contains("n1 has signed a reconfiguration that ends its epoch at 2027-01-15T08:00:00Z"),
+        "{half:?}"
+    );
     let begun = once(|probes| (0..4).for_each(|place| status(probes, place).next_epoch = next(true)));
     assert_eq!((begun.state, begun.next_epoch_from), (State::Fine, Some("2027-01-15T08:00:00Z".into())));
     // One alone may say anything.
@@ -341,10 +345,7 @@ fn an_authority_alarms_a_month_before_nobody_believes_it_and_after() {
         report(&view_with(anchors), &well())
     };
     let alone = report(&[("Gone", in_days(-30))]);
-    assert_eq!(
-        alone.alarms,
-        ["the certificate of the CA \"CN=Gone\" expired at 2026-12-16T08:00:00Z"]
-    );
+    assert_eq!(alone.alarms, ["the certificate of the CA \"CN=Gone\" expired at 2026-12-16T08:00:00Z"]);
     let ends = [("Gone", -30), ("Old", -1), ("Aging", 29), ("Young", 30)];
     let several = report(&ends.map(|(name, days)| (name, in_days(days))));
     assert_eq!((several.state, several.quorum.margin), (State::Degraded, 1));

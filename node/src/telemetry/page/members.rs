@@ -1,8 +1,8 @@
-//! The table of the members. On a narrow screen its rows become cards, which the style makes of the same table.
+//! The table of members. On a narrow screen the style sheet turns its rows into cards.
 
 use std::fmt::{self, Display, Formatter};
 
-use super::html::{Day, Number, EscapedText};
+use super::html::{Day, EscapedText, Number};
 use super::{Icon, Look};
 use crate::telemetry::assess::{Node, Report, Share, clean};
 
@@ -31,7 +31,8 @@ impl Display for Table<'_> {
         f.write_str(
             "<section aria-labelledby=\"members\"><h2 id=\"members\">Members</h2>\n\
              <div class=\"scroll\" role=\"region\" aria-labelledby=\"members\" tabindex=\"0\">\
-             <table role=\"table\"><caption>As reported by each member; lag in entries, clock offset relative to this server&#39;s</caption>\n\
+             <table role=\"table\"><caption>As reported by each member; lag in entries, clock offset relative to this \
+             server&#39;s</caption>\n\
              <thead role=\"rowgroup\"><tr role=\"row\"><th scope=\"col\" role=\"columnheader\">Member</th>",
         )?;
         for (name, number) in HEAD {

@@ -1,11 +1,11 @@
-//! The status page: one document with all that it needs, so that it works where nothing else does.
+//! The status page: one self-contained document, so that it works when nothing else does.
 //!
 //! # Guarantees
 //!
-//! Whatever stands in it that a person or another node wrote is escaped ([`html::EscapedText`]; test
-//! `what_a_hostile_member_says_stays_text`). Its style and its script are the only ones that a browser takes: the policy has
-//! their digests ([`Document::policy`]). Without scripts all of it is there, and the browser loads it anew now and then; with
-//! them it renews itself in place.
+//! All text from users or other servers is escaped ([`html::EscapedText`]; test
+//! `what_a_hostile_member_says_stays_text`). The Content Security Policy allows only the page's own style and script,
+//! by digest ([`Document::policy`]). Without JavaScript the page is complete and reloads periodically; with it, it
+//! updates in place.
 
 mod html;
 mod members;
@@ -154,7 +154,8 @@ impl Display for Document<'_> {
              color='{}'>{}</svg>\">\n\
              <noscript><meta http-equiv=\"refresh\" content=\"{RELOAD}\"></noscript>\n\
              <style>{STYLE}</style>\n</head>\n<body>\n\
-             <p id=\"stale\" role=\"alert\" hidden>This server does not answer. This page shows its last known state.</p>\n\
+             <p id=\"stale\" role=\"alert\" hidden>This server does not answer. This page shows its last known \
+             state.</p>\n\
              <div id=\"page\" class=\"{}\">",
             look.colour(),
             look.drawing().replace('#', "%23"),

@@ -1,9 +1,9 @@
-//! The page's parts, but for the table of the members.
+//! The sections of the status page, except for the table of members.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use super::html::{Day, HumanDuration, Number, EscapedText};
+use super::html::{Day, EscapedText, HumanDuration, Number};
 use super::{Document, Icon};
 use crate::telemetry::assess::{self, Alarm, Report, State};
 use crate::telemetry::verdicts::{KINDS, RecentVerdicts};
@@ -44,7 +44,12 @@ impl Display for Summary<'_> {
         write!(f, "{}", Seats(report))?;
         let quorum = &report.quorum;
         f.write_str("<dl class=\"figures\">")?;
-        figure(f, "Quorum", &format!("{} of {}", quorum.quorum, quorum.members), "signatures needed for a verdict")?;
+        figure(
+            f,
+            "Quorum",
+            &format!("{} of {}", quorum.quorum, quorum.members),
+            "signatures needed for a verdict",
+        )?;
         figure(f, "Margin", &quorum.margin.max(0).to_string(), &quorum.margin_in_words())?;
         figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
         let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
@@ -79,7 +84,9 @@ fn reason(page: &Document<'_>) -> String {
             "The cluster is deciding verdicts, and all alarms are acknowledged.".into()
         }
         (State::Degraded, _, 1) => "The cluster is deciding verdicts, but one alarm needs attention.".into(),
-        (State::Degraded, _, alarms) => format!("The cluster is deciding verdicts, but {alarms} alarms need attention."),
+        (State::Degraded, _, alarms) => {
+            format!("The cluster is deciding verdicts, but {alarms} alarms need attention.")
+        }
         (State::NoQuorum, ..) if report.quorum.margin < 0 => format!(
             "No verdict can be reached now: {} of {} members can sign, but {} are required.",
             report.quorum.usable, report.quorum.members, report.quorum.quorum
@@ -148,7 +155,8 @@ impl Display for Verdicts<'_> {
         f.write_str(
             "<section aria-labelledby=\"verdicts\"><h2 id=\"verdicts\">Verdicts</h2>\n<table class=\"small\">\
              <caption>As recorded in this server&#39;s evidence log</caption>\n<thead><tr><th scope=\"col\">Kind</th>\
-             <th scope=\"col\" class=\"number\">Last hour</th><th scope=\"col\" class=\"number\">Since start</th></tr></thead>\n\
+             <th scope=\"col\" class=\"number\">Last hour</th><th scope=\"col\" class=\"number\">Since \
+             start</th></tr></thead>\n\
              <tbody>",
         )?;
         for (place, (_, name)) in KINDS.iter().enumerate() {
@@ -205,7 +213,8 @@ impl Display for Node<'_> {
         let ready = if page.not_ready.is_none() { "ready" } else { "not ready" };
         write!(
             f,
-            "<section aria-labelledby=\"node\"><h2 id=\"node\">This server</h2>\n<p>{} is {ready}. It has been running for {}.</p>\n\
+            "<section aria-labelledby=\"node\"><h2 id=\"node\">This server</h2>\n<p>{} is {ready}. It has been \
+             running for {}.</p>\n\
              <ul class=\"checks\">",
             EscapedText(page.node),
             HumanDuration(page.uptime)
@@ -231,8 +240,10 @@ impl Display for Footer<'_> {
         let shown = made.get(..19).unwrap_or(&made).replace('T', " ");
         writeln!(
             f,
-            "<footer><p>Generated at <time id=\"made\" datetime=\"{made}\">{shown} UTC</time> by fairpostd {}. This page is read-only, and \
-             polls the members only while it is open.</p>\n<nav aria-label=\"For programs\"><a href=\"/v1/status\">JSON</a> \
+            "<footer><p>Generated at <time id=\"made\" datetime=\"{made}\">{shown} UTC</time> by fairpostd {}. This \
+             page is read-only, and \
+             polls the members only while it is open.</p>\n<nav aria-label=\"For programs\"><a \
+             href=\"/v1/status\">JSON</a> \
              <a href=\"/metrics\">metrics</a> <a href=\"/readyz?verbose\">readiness</a></nav></footer>",
             env!("CARGO_PKG_VERSION")
         )

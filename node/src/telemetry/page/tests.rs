@@ -1,4 +1,4 @@
-//! Given a report, then this page.
+//! Tests of the page rendered for a given report.
 
 use super::*;
 use crate::telemetry::assess::{Alarm, Members, Node, Share};

@@ -1,4 +1,4 @@
-//! What is kept of a member's misdeeds, and how it is written down.
+//! The blame record and its encoding.
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::ids::{KeyId, Timestamp};

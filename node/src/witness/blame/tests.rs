@@ -173,7 +173,8 @@ async fn what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     // A store of before, which has no place for blame.
     let before: Vec<_> = Store::COLUMNS.iter().copied().filter(|column| column.name() != "blamed").collect();
-    let database = Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap();
+    let database =
+        Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap();
     drop(database);
 
     let node = Node::open(folder.path(), &world).await;

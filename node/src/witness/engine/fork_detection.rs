@@ -1,25 +1,28 @@
-//! Whether this server's ledger is a branch that it must leave: pure.
+//! Decides whether this server's ledger is a fork that it must truncate. Pure.
 //!
 //! # Specification
 //!
-//! A leader that lies can show one log to some members and another to others, and have both applied. No honest member leaves its
-//! own because somebody says so: one member alone may lie, and so may `f` of them. But once more than `f` members have signed
-//! logs that are not this server's, one of them is honest, and then the log has really forked.
+//! A Byzantine leader can make different members apply different logs. An honest member does not abandon its log on the
+//! word of `f` members, who may all lie. But once more than `f` have signed logs that differ from this server's, one of
+//! them is honest, and the log has really forked.
 //!
-//! A member differs if, of all that it signed and this server has seen, the vote with the highest number
+//! A member differs if its highest-numbered vote that this server has seen
 //!
-//! - names another log for an entry than this server's ledger has there, and no quorum has signed this server's; or
-//! - is on an entry that this server does not have, and can't get, because its Raft log has something else in that place, or before
-//!   it. The member says so itself when it is asked; and it is asked once something came that does not follow what is here
-//!   ([`EngineInputs::beyond`]). A leader that lies can bring that about, and keep entries back; but who has them knows better.
+//! - names a different log for an entry than this server's ledger has, and no quorum has signed this server's; or
+//! - is for an entry that this server neither has nor can get, because its Raft log conflicts at or before that
+//!   position. The member confirms this itself when asked, and it is asked once an entry arrives that does not follow
+//!   the local log ([`EngineInputs::beyond`]). A Byzantine leader can trigger that and withhold entries, but a member
+//!   that has them answers correctly.
 //!
 //! # Guarantees
 //!
-//! `f` liars leave this server where it is, also if one of them leads (`an_entry_that_follows_nothing_anywhere_moves_nobody`,
-//! `a_leader_that_keeps_entries_back_and_says_that_the_log_is_another_moves_nobody`), and so do votes that counted once before it left a
-//! branch (`f_liars_and_old_votes_move_nobody`). More than `f` move it, if they go on differing for [`PARTED_TIME`], and twice as long each
-//! time (`more_than_f_who_differ_for_a_while_do`): where going back does not help, it does not do so all the time. It has helped once a
-//! quorum signs the log after a further entry (`who_went_back_and_goes_on_is_as_fast_the_next_time`).
+//! `f` Byzantine members cannot cause a truncation, even if one is the leader
+//! (`an_entry_that_follows_nothing_anywhere_moves_nobody`,
+//! `a_leader_that_keeps_entries_back_and_says_that_the_log_is_another_moves_nobody`), nor can votes that already caused
+//! an earlier one (`f_liars_and_old_votes_move_nobody`). More than `f` members cause one if they keep differing for
+//! [`PARTED_TIME`], which doubles each time (`more_than_f_who_differ_for_a_while_do`), so that useless truncations
+//! become rare. The backoff resets when a quorum signs a later entry
+//! (`who_went_back_and_goes_on_is_as_fast_the_next_time`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -36,7 +39,8 @@ use crate::messages::signer::signed_by;
 
 /// How long more than `f` members must differ, the first time. What is only late has come by then.
 pub(crate) const PARTED_TIME: Duration = Duration::from_secs(1);
-/// How often this server goes back in vain before it leaves it to all members to begin the log anew ([`crate::recovery::log_reset`]), where they can.
+/// How often this server goes back in vain before it leaves it to all members to begin the log anew
+/// ([`crate::recovery::log_reset`]), where they can.
 const BEFORE_ERA: u64 = 2;
 /// How often that doubles.
 const DOUBLINGS: u64 = 10;

@@ -1,4 +1,4 @@
-//! What an engine reads: what its member has on disk, how the ledger stands, and what was seen.
+//! The engine's read-only inputs: its member's stored records, the ledger's state, and arrival times.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -13,8 +13,8 @@ use fairpost_proto::view::View;
 use fairpost_proto::vote::Certificate;
 
 use crate::ledger::{Block, Exchange, ExchangeStatus};
-use crate::witness::records::{ChosenBallot, CertificateLocation, InheritedState, Receipt, StoredStatement};
-use crate::witness::rules::{Log, Refusal, PriorSignatures};
+use crate::witness::records::{CertificateLocation, ChosenBallot, InheritedState, Receipt, StoredStatement};
+use crate::witness::rules::{Log, PriorSignatures, Refusal};
 use crate::witness::tally::CountedVote;
 
 /// This server signs nothing now, and why.

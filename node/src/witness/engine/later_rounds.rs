@@ -12,7 +12,7 @@ use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::round::{Acknowledgement, Statement};
 use tracing::{error, info};
 
-use super::{SigningDisabled, Engine, EngineInputs, Message, ContestedPosition, Report, Write};
+use super::{ContestedPosition, Engine, EngineInputs, Message, Report, SigningDisabled, Write};
 use crate::ledger::{Block, Exchange, ExchangeStatus, round};
 use crate::messages::signer::SignerError;
 use crate::witness::metrics;
@@ -221,7 +221,8 @@ impl<F: EngineInputs> Engine<F> {
         }
         let signed = self.past.facts.signed(exchange, round)?;
         rules::may_state(&signed, &contested, round, span(ROUND_TIME))?;
-        info!(%exchange, %round, "giving a statement for a new voting round, and promising not to sign in earlier ones");
+        info!(%exchange, %round, "giving a statement for a new voting round, and promising not to sign in \
+            earlier ones");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
         self.writes.push_back(Write::Statement { exchange: *exchange, round, stated, openings });

@@ -1,31 +1,34 @@
-//! One member's protocol: what it votes for, counts, certifies, acknowledges, states and gives shares for.
+//! One member's voting protocol, without I/O: votes, quorum certificates, acknowledgements, statements and signature
+//! shares.
 //!
 //! # Specification
 //!
-//! An event is a call. What follows from it is in two lists that [`Engine::take_write`] and [`Engine::take_messages`] give out:
+//! Each event is a method call. Its effects go into two lists, returned by [`Engine::take_write`] and
+//! [`Engine::take_messages`]:
 //!
-//! 1. a [`Write`] must be on disk, synced, before [`Engine::synced`] is told of it; what this member signs because of it comes out of that call;
-//! 2. a [`Message`] waits for nothing.
+//! 1. a [`Write`] must be synced before it is passed to [`Engine::synced`], and only that call produces the signatures
+//!    that depend on it;
+//! 2. a [`Message`] can be sent immediately.
 //!
-//! So there is no way to send a signature whose choice is not on disk. Who drives an engine ([`super::actor`], [`super::simulation`]) has one
-//! write under way at a time, in their order.
+//! So no signature can be sent before the decision to sign is durable. The driver ([`super::actor`],
+//! [`super::simulation`]) performs one write at a time, in order.
 //!
 //! # Relies on
 //!
-//! [`EngineInputs`] for what is on disk, in the ledger and in the log, and [`Engine::at`] for the time. There is no lock, no clock, no disk and no network here, which
-//! `tools/check-deps` checks.
+//! [`EngineInputs`] for the stores, ledger and log, and [`Engine::at`] for the time. The engine uses no lock, clock,
+//! disk or network, which a check in `tools` enforces.
 //!
 //! # Guarantees
 //!
-//! Those of [`super`], shown for this very code by [`super::simulation`].
+//! Those of [`super`], which [`super::simulation`] checks on this code.
 
 mod fork_detection;
 mod inputs;
 mod later_rounds;
 mod output;
-mod signed_history;
-mod shares;
 mod rollback_check;
+mod shares;
+mod signed_history;
 mod votes;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -40,7 +43,7 @@ use super::refusals::SignatureKind;
 use super::rules::Refusal;
 use super::tally::{ReceivedVote, Tally};
 pub(crate) use fork_detection::PARTED_TIME;
-pub(crate) use inputs::{SigningDisabled, EngineInputs};
+pub(crate) use inputs::{EngineInputs, SigningDisabled};
 pub(crate) use later_rounds::ROUND_TIME;
 pub(crate) use output::{Message, Report, Write};
 pub(crate) use signed_history::{Member, SignedHistory};
@@ -99,7 +102,12 @@ pub(crate) struct Engine<F> {
 
 impl<F: EngineInputs> Engine<F> {
     /// The engine of a member that stands so after a start.
-    pub(crate) fn new(past: SignedHistory<F>, state: SigningState, incomplete: usize, now: ClockReading) -> Self {
+    pub(crate) fn new(
+        past: SignedHistory<F>,
+        state: SigningState,
+        incomplete: usize,
+        now: ClockReading,
+    ) -> Self {
         let (found, vouched, edition) = (past.facts.last(), past.facts.checkpoint(), past.facts.edition());
         let quorum = past.member.view.quorum();
         let mut engine = Self {

@@ -1,10 +1,10 @@
-//! Whether this member may sign: after a start it asks what others hold that it has signed.
+//! The rollback check: after a start, this member asks the others for its latest signature before it signs.
 
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::quorum::Quorum;
 use tracing::{error, info, warn};
 
-use super::{SigningDisabled, Engine, EngineInputs, Message, Write};
+use super::{Engine, EngineInputs, Message, SigningDisabled, Write};
 use crate::witness::latest_signatures::{self, NumberedSignature};
 use crate::witness::records::SigningState;
 use crate::witness::{metrics, rules};
@@ -43,7 +43,9 @@ impl<F: EngineInputs> Engine<F> {
             self.told.clear();
             self.state = begin(SigningState::Open, self.past.member.view.quorum());
             metrics::share_usable(self.may_sign());
-            info!("the key share was unlocked: checking with the other members for a rollback before signing");
+            info!(
+                "the key share was unlocked: checking with the other members for a rollback before signing"
+            );
         }
     }
 

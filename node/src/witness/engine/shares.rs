@@ -1,4 +1,4 @@
-//! When this member gives its share: the one gate.
+//! The only place that decides whether this member gives its signature share.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What this member has on disk, as it shows it to others: what it signed once it signs again, with the same bytes.
+//! Reconstructs this member's earlier signed messages from disk. Signing again yields the same bytes.
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ use crate::ledger::{Block, ExchangeStatus};
 use crate::messages::signer::SignerError;
 use crate::witness::metrics;
 use crate::witness::refusals::SignatureKind;
-use crate::witness::rules::{self, Log, Refusal, Observations};
+use crate::witness::rules::{self, Log, Observations, Refusal};
 use crate::witness::tally::{CountedVote, LeafSet, Problem, ReceivedVote, Tally};
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.

@@ -1,24 +1,24 @@
-//! Whose turn it is: which of the contested exchanges are seen to next.
+//! Schedules which contested exchanges are handled next.
 //!
 //! # Specification
 //!
-//! A compromised leader can order as many exchanges as it likes that can't be decided for months, and make each attempt last by not
-//! answering. So there are [`TOGETHER`] places, and an attempt keeps its place for [`HELD`] at most; then it goes on without one. Free
-//! places are shared out one by one among
+//! A Byzantine leader can commit any number of exchanges that cannot be decided for months, and prolong each attempt by
+//! not answering. So there are [`TOGETHER`] slots, and an attempt keeps its slot for at most [`HELD`]; after that it
+//! continues without one. Free slots go in turn to
 //!
-//! - all that are contested, as turns go round, from the newest to the oldest;
+//! - all contested exchanges, round-robin from newest to oldest;
 //! - the newest;
-//! - those whose shares are refused.
+//! - those whose shares were refused.
 //!
-//! Each waits until its last round has had its time, and after an attempt that came to nothing, longer each time.
+//! Each exchange waits for its last round to time out, and backs off after every failed attempt.
 //!
 //! # Guarantees
 //!
-//! - What was ordered before an exchange does not hold it up, neither its first attempt nor the next ones
+//! - Older exchanges delay neither the first attempt for a new one nor its later ones
 //!   (`what_was_ordered_before_holds_nothing_up`).
-//! - Every exchange gets its turns, whatever comes after it (`whatever_comes_later_all_get_their_turns`).
-//! - Only what was tried within about a minute is kept in mind, and [`TOGETHER`] at most are begun at a time: so neither memory nor work
-//!   grows with what is contested (both tests).
+//! - Newer exchanges never starve an older one (`whatever_comes_later_all_get_their_turns`).
+//! - Only about the last minute's attempts are remembered, and at most [`TOGETHER`] start at a time, so neither memory
+//!   nor work grows with the number of contested exchanges (both tests).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -62,7 +62,11 @@ impl RoundScheduler {
         &mut self,
         now: Instant,
         is_over: impl Fn(&ExchangeId) -> bool,
-        contested: impl Fn(Option<ContestedPosition>, usize, &dyn Fn(&ExchangeId) -> bool) -> Vec<ContestedPosition>,
+        contested: impl Fn(
+            Option<ContestedPosition>,
+            usize,
+            &dyn Fn(&ExchangeId) -> bool,
+        ) -> Vec<ContestedPosition>,
         refused: Vec<ExchangeId>,
     ) -> Vec<ExchangeId> {
         // What has waited for its turn for so long may as well be new.

@@ -1,4 +1,4 @@
-//! What a simulated member reads: its disk, and the log that it is shown.
+//! A simulated member's inputs: its disk, and the log that it receives.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -18,9 +18,9 @@ use crate::ledger::tests::Memory;
 use crate::ledger::{Block, Exchange, ExchangeStatus};
 use crate::messages::ReceivedVote;
 use crate::testing::World;
-use crate::witness::engine::{SigningDisabled, EngineInputs, Write};
-use crate::witness::records::{ChosenBallot, CertificateLocation, Receipt, StoredStatement, name};
-use crate::witness::rules::{Log, Refusal, PriorSignatures};
+use crate::witness::engine::{EngineInputs, SigningDisabled, Write};
+use crate::witness::records::{CertificateLocation, ChosenBallot, Receipt, StoredStatement, name};
+use crate::witness::rules::{Log, PriorSignatures, Refusal};
 use crate::witness::tally::{self, CountedVote, LeafSet};
 
 /// A rule that a run goes without, to see whether that is found.
@@ -177,7 +177,8 @@ impl Disk {
                     let block = tally.block();
                     let (sequence, entry) = (block.sequence, name(block));
                     for (place, leaf) in tally.fresh(certified) {
-                        let held = CertificateLocation { round: leaf.round, sequence, entry, place: place as u32 };
+                        let held =
+                            CertificateLocation { round: leaf.round, sequence, entry, place: place as u32 };
                         self.held.insert((leaf.exchange, leaf.round), held);
                     }
                     self.votes.insert((sequence, entry), tally.shown().cloned().collect());
@@ -199,7 +200,8 @@ impl Disk {
             Write::Statement { exchange, round, stated, .. } => {
                 self.number += 1;
                 self.promised.insert(*exchange, *round);
-                self.stated.insert((*exchange, *round), StoredStatement { number: self.number, ..stated.clone() });
+                self.stated
+                    .insert((*exchange, *round), StoredStatement { number: self.number, ..stated.clone() });
             }
             Write::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
         }

@@ -1,4 +1,4 @@
-//! A simulated member around its engine, and what is on its way between members.
+//! A simulated member around its engine, and the messages in flight between members.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,7 +14,9 @@ use super::MEMBERS;
 use super::disk::{Disk, Logs, Mutant, Place};
 use crate::messages::ReceivedVote;
 use crate::testing::{World, after};
-use crate::witness::engine::{AddVoteResult, Engine, EngineInputs as _, Member, Message, ClockReading, SignedHistory, Write};
+use crate::witness::engine::{
+    AddVoteResult, ClockReading, Engine, EngineInputs as _, Member, Message, SignedHistory, Write,
+};
 use crate::witness::records::{Receipt, SigningState};
 
 /// How many tallies may be incomplete.

@@ -1,18 +1,19 @@
-//! Four members' engines in one thread, and an order of events that a seed decides: the engine that ships, with nothing around it but memory.
+//! Deterministic simulation: four members' production engines in one thread, in memory, with a seeded order of events.
 //!
-//! A run has crashes between any two steps, messages that are lost, late and doubled, clocks that are wrong, a member that signs whatever is of use to somebody, and
-//! a leader that shows two logs. After each run [`Run::check`] looks at all that honest members have signed:
+//! A run includes crashes between any two steps; lost, delayed and duplicated messages; wrong clocks; a Byzantine
+//! member that signs anything useful to anybody; and a leader that forks the log. After each run, [`Run::check`]
+//! examines everything that honest members have signed:
 //!
 //! 1. no exchange has certificates for two leaves of one round;
 //! 2. no exchange has `q` shares for two verdicts;
-//! 3. no honest member gave a share that no certificate called for;
-//! 4. no two signatures of an honest member contradict each other, as far as anybody holds both;
-//! 5. where there is one log, every exchange in it has its token in the end.
+//! 3. no honest member gave a share without a certificate;
+//! 4. no two signatures of an honest member contradict each other, as far as anybody has both;
+//! 5. without a fork, every exchange in the log eventually has its token.
 //!
 //! | variable | meaning |
 //! |---|---|
-//! | `FAIRPOST_SIMULATION_SECONDS` | how long each kind of run goes on; 2 |
-//! | `FAIRPOST_SIMULATION_SEED` | the first seed; 1. A failure names the seed of its run |
+//! | `FAIRPOST_SIMULATION_SECONDS` | duration of each kind of run; default 2 |
+//! | `FAIRPOST_SIMULATION_SEED` | the first seed; default 1. A failure prints the seed of its run |
 
 mod disk;
 mod members;

@@ -1,4 +1,4 @@
-//! Whether the runs would find a rule that does not hold: each is taken out once.
+//! Mutation tests: each rule is removed once, and the simulation must detect it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! What chance brings about too seldom: a few events in a set order, with all rules and without the one that they are about.
+//! Scripted scenarios that random runs rarely reach, each with and without the rule that it exercises.
 
 use fairpost_proto::entry::Command;
 use fairpost_proto::ids::Verdict;

@@ -1,9 +1,9 @@
-//! What members are blamed for, on disk.
+//! Stores the blame records.
 
 use fairpost_proto::ids::KeyId;
 
 use super::{BLAMED, Error, Store, damaged};
-use crate::store::{Durability, WriteOps, Order};
+use crate::store::{Durability, Order, WriteOps};
 use crate::witness::blame::{ClearedBlame, Kind, Record};
 
 /// In the place of a kind: when the member was last cleared.

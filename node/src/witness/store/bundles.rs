@@ -1,4 +1,4 @@
-//! Certificates that other members handed over, and the evidence that came with them.
+//! Stores quorum certificates received from other members, with their evidence.
 
 use fairpost_proto::entry::Demand;
 use fairpost_proto::ids::ExchangeId;
@@ -6,7 +6,7 @@ use fairpost_proto::vote::Certificate;
 
 use super::truncated_forks::{read_demand, write_demand};
 use super::{ACKNOWLEDGEMENTS, Error, HANDED, HANDED_EVIDENCE, Store, round_key, write_acknowledgements};
-use crate::store::{Durability, WriteOps, Order};
+use crate::store::{Durability, Order, WriteOps};
 use crate::witness::bundle::CertificateBundle;
 
 impl Store {

@@ -1,4 +1,5 @@
-//! What this server has [inherited](crate::epochs::state_transfer) from the epoch before, and what it leaves to the next.
+//! Stores the state [imported](crate::epochs::state_transfer) from the previous epoch, and lists what passes to the
+//! next.
 
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::entry::Demand;
@@ -76,7 +77,8 @@ impl Store {
         evidence: &[Demand],
         receipt: Option<Receipt>,
     ) -> Result<(), Error> {
-        let (InheritedState { since, is_blocked, voted, certificate }, mut ops) = (inherited, WriteOps::new());
+        let (InheritedState { since, is_blocked, voted, certificate }, mut ops) =
+            (inherited, WriteOps::new());
         let mut writer = Writer::new();
         writer.array(4).uint(since.millis()).uint(u64::from(*is_blocked));
         writer.uint(voted.map_or(0, Round::get).into());

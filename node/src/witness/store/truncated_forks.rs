@@ -1,5 +1,5 @@
-//! What this server had in a branch of the log that it left ([`crate::recovery::fork`]): the blocks, without which certificates can't be
-//! shown, and the evidence.
+//! Stores the blocks and evidence of truncated forks ([`crate::recovery::fork`]). The blocks are needed to prove their
+//! certificates.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use super::{
     certificate_key, damaged, parse_round, put_receipt, round_key,
 };
 use crate::ledger::{Block, Exchange};
-use crate::store::{Durability, WriteOps, Order};
+use crate::store::{Durability, Order, WriteOps};
 
 const OPENING: &str = "a voting round from a truncated fork";
 

@@ -1,4 +1,4 @@
-//! Four members, and a network between them that can be told to lie or lose.
+//! Four members, and a network that can forge or drop messages.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -21,11 +21,13 @@ use crate::consensus::machine::{CommittedEntry, Machine as _};
 use crate::ledger::State;
 use crate::machine::LedgerMachine;
 use crate::members::{CallFuture, NoMembers};
-use crate::messages::{StatementReply, CertificateBundle, ShareOrToken, ShareReply, NoShare, ReceivedVote, TokenCopy};
+use crate::messages::{
+    CertificateBundle, NoShare, ReceivedVote, ShareOrToken, ShareReply, StatementReply, TokenCopy,
+};
 use crate::witness::collect_shares::{self, Collector};
 use crate::witness::combine_shares;
-use crate::witness::token_replication::{Handle as Copies, Service as Copying};
 use crate::witness::rounds::{self, LeaderAccess};
+use crate::witness::token_replication::{Handle as Copies, Service as Copying};
 
 pub(super) const MEMBERS: usize = 4;
 

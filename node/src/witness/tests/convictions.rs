@@ -1,4 +1,4 @@
-//! Whose signatures contradict each other, as one member finds out, and who sends what is forged.
+//! Detecting equivocation and forged messages.
 
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
 use fairpost_proto::leaf::Leaf;

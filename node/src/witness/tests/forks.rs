@@ -10,7 +10,7 @@ use crate::api::peer;
 use crate::consensus::machine::{AppliedPosition, Records, Snapshots as _};
 use crate::ledger::{Exchanges as _, State};
 use crate::witness::collect_shares;
-use crate::witness::store::{TruncatedEntry, Receipt};
+use crate::witness::store::{Receipt, TruncatedEntry};
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.

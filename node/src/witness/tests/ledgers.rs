@@ -1,4 +1,4 @@
-//! One member whose ledger is lost, or comes from others.
+//! One member whose ledger is lost, or restored from a snapshot.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +13,12 @@ use super::*;
 use crate::consensus::machine::{AppliedPosition, Records, Snapshots as _};
 use crate::ledger::ClaimedPosition;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{self, Block, Exchange, Exchanges as _, Rebuild, LogRoot, State};
+use crate::ledger::{self, Block, Exchange, Exchanges as _, LogRoot, Rebuild, State};
 use crate::machine::LedgerMachine;
 use crate::messages::ReceivedVote;
+use crate::witness::checkpoint;
 use crate::witness::store::TruncatedEntry;
 use crate::witness::tally::{LeafSet, Tally};
-use crate::witness::checkpoint;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {
@@ -67,7 +67,10 @@ async fn who_signs_a_longer_log_as_well_takes_nothing_from_what_vouches_for_this
         for votes in [stored, node.witness.votes(1).unwrap()] {
             assert_eq!(signers(&world, &block, &votes), BTreeSet::from([1, 2, 3]));
         }
-        assert_eq!((node.witness.checkpoint(), node.witness.is_certified(&exchange).unwrap()), (1, certified));
+        assert_eq!(
+            (node.witness.checkpoint(), node.witness.is_certified(&exchange).unwrap()),
+            (1, certified)
+        );
     }
     // After a restart the later one counts, as before.
     let tally = service.shared.past.tally(block, true).unwrap();
@@ -112,7 +115,8 @@ async fn who_has_taken_a_snapshot_can_show_that_the_log_is_vouched_for() {
     machine.stage(applied, records).await.unwrap().install().await.unwrap();
 
     assert_eq!((node.ledger.taken(), node.ledger.state().sequence), (1, 1));
-    let bytes = |votes: &[ReceivedVote]| votes.iter().map(|held| held.vote.bytes().to_vec()).collect::<Vec<_>>();
+    let bytes =
+        |votes: &[ReceivedVote]| votes.iter().map(|held| held.vote.bytes().to_vec()).collect::<Vec<_>>();
     assert_eq!(bytes(&node.witness.votes(1).unwrap()), bytes(&votes));
     drop((service, machine));
     node.close().await;

@@ -1,14 +1,14 @@
 //! The witness on real stores: one member by itself, and four in one process.
 
-mod single_member;
 mod cluster;
 mod convictions;
-mod token_replication;
 mod forks;
 mod ledgers;
 mod rounds;
 mod shares;
+mod single_member;
 mod stored;
+mod token_replication;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use super::actor::{Actor, Options};
 use super::rules::Refusal;
 use super::store::{SigningState, Store};
-use super::{Error, RaftLogAccess, Handle, ForkSignals, blame};
+use super::{Error, ForkSignals, Handle, RaftLogAccess, blame};
 use crate::keys::ShareFile;
 use crate::members::Members;
 use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
@@ -55,7 +55,8 @@ impl Files {
 
 /// Opens the store that a member has in this folder.
 pub(crate) async fn open(folder: &Path, world: &World, member: usize) -> Opened {
-    let database = Database::open(&folder.join("witness"), Store::COLUMNS, &MemoryBudget::new(8 << 20)).unwrap();
+    let database =
+        Database::open(&folder.join("witness"), Store::COLUMNS, &MemoryBudget::new(8 << 20)).unwrap();
     let (writer, thread) =
         Writer::start(database.clone(), store::Store::Witness, |error| panic!("{error}")).unwrap();
     let (path, name) = (folder.join("share.toml"), format!("n{}", member + 1));

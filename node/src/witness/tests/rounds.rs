@@ -1,4 +1,4 @@
-//! Later rounds: when members state, and who has them opened.
+//! Later voting rounds: when members give statements, and who opens a round.
 
 use fairpost_proto::entry::Demand;
 use fairpost_proto::ids::{Span, Verdict};

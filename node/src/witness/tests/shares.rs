@@ -1,4 +1,4 @@
-//! Collecting shares: whom a contact asks, and what it makes of the answers.
+//! Collecting signature shares: who is asked, and how the responses are handled.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! One member by itself: what it signs, given what the others say that they hold of it, and what it takes for certified.
+//! A single member: what it signs after the rollback check, and what it accepts as certified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

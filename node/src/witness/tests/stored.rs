@@ -1,4 +1,4 @@
-//! What the witness store keeps, and for what it is taken.
+//! What the witness store persists, and how it is interpreted.
 
 use std::fs;
 
@@ -152,7 +152,8 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
     let held = store.stated(&leaf.exchange, second).unwrap().unwrap();
     assert_eq!((held.number, held.receipt, held.clock), (2, Some(after(9)), after(12)));
     held.certificate.unwrap().check(&world.view).unwrap();
-    let expected = rules::PriorSignatures { voted: None, acknowledged: Some(leaf.hash()), promised: Some(second) };
+    let expected =
+        rules::PriorSignatures { voted: None, acknowledged: Some(leaf.hash()), promised: Some(second) };
     assert_eq!(store.signed(&leaf.exchange, second).unwrap(), expected);
     assert_eq!(store.signed(&leaf.exchange, Round::FIRST).unwrap().acknowledged, None);
 }

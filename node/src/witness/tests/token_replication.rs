@@ -1,4 +1,4 @@
-//! Copies of tokens, between members.
+//! Token replication between members.
 
 use fairpost_proto::ids::Verdict;
 

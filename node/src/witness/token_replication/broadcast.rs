@@ -1,4 +1,4 @@
-//! Handing new tokens to the other members: what is made at about the same time goes with one call to each.
+//! Sends new tokens to the other members, batching those made at about the same time.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Metrics of the copies.
+//! Metrics of token replication.
 
 use std::time::Duration;
 

@@ -1,27 +1,28 @@
-//! Copies of each token on every server, so that a sender gets its proof from any one that is left.
+//! Replicates every token to every server, so that a sender can get its proof from any surviving one.
 //!
 //! # Specification
 //!
-//! Whoever makes a token hands it to all other members (`broadcast`), many with one call. What comes in waits in memory until it is checked
-//! (`pending`), many together and when there is time (`verification`): a release never waits for that. Where somebody asks for a token that still waits, it is
-//! checked at once.
+//! The server that makes a token sends it to all other members, in batches (`broadcast`). Received tokens wait in
+//! memory (`pending`) and are verified in batches, in idle time (`verification`), so a release never waits for that. A
+//! pending token that somebody requests is verified immediately.
 //!
-//! What is missed, since a server was down or its memory full, or a token made before there was this, is found by going through the ledger
-//! (`repair`): once in all, and then what is new. There it is also found which certificates are missing: without one there is no proof.
+//! A token can be missed because a server was down or its buffer full, or because it predates replication. A scan of
+//! the ledger finds those (`repair`): once in full, then incrementally. It also finds missing quorum certificates,
+//! which a proof needs too.
 //!
 //! # Guarantees
 //!
-//! - Nothing counts as a token here that is not the cluster's signature, whoever handed it in, and a wrong one keeps out no right one
-//!   (`witness::service_tests`, `a_wrong_copy_keeps_no_right_one_out`).
-//! - A token that one member has made is soon on all (`each_token_is_soon_on_every_member`), also on those that were away
+//! - Only the cluster's signature is accepted as a token, whoever sent it, and an invalid one cannot displace a valid
+//!   one (`witness::tests`, `a_wrong_copy_keeps_no_right_one_out`).
+//! - A token made by one member soon reaches all (`each_token_is_soon_on_every_member`), including those that were down
 //!   (`who_was_away_gets_what_it_missed`).
-//! - What members can have this server keep in memory is bounded (`pending`).
+//! - The memory that members can occupy is bounded (`pending`).
 
-mod verification;
+mod broadcast;
 pub mod metrics;
 mod pending;
-mod broadcast;
 mod repair;
+mod verification;
 
 use std::sync::Arc;
 
@@ -40,9 +41,9 @@ use crate::members::Members;
 use crate::messages::TokenCopy;
 use crate::store::{self, Ledger, VerifiedToken};
 use crate::witness;
-use verification::VerificationResult;
 use pending::PendingTokens;
 use repair::RepairScan;
+use verification::VerificationResult;
 
 /// How many tokens may wait to be handed to the others. Whoever misses one asks for it.
 const QUEUE: usize = 16 * 1024;
@@ -97,7 +98,8 @@ impl Handle {
     pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
         let copy = TokenCopy { exchange: *exchange, verdict, token: token.to_bytes() };
         if self.0.made.try_send(copy).is_err() {
-            debug!(%exchange, "the token replication queue is full: the other members will fetch the dropped tokens later");
+            debug!(%exchange, "the token replication queue is full: the other members will fetch the dropped \
+                tokens later");
         }
     }
 

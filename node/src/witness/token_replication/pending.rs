@@ -1,6 +1,6 @@
-//! Copies that wait to be checked, in memory: so many of each member.
+//! Replicated tokens that await verification, with a quota per member.
 //!
-//! Each member has a place of its own for each verdict on each exchange, so that none can keep another's copy out.
+//! Each member has its own slot for each verdict of each exchange, so none can displace another's token.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

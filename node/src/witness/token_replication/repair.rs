@@ -1,15 +1,15 @@
-//! Going through the ledger for exchanges that can't be proved from here alone, and getting what they lack.
+//! Scans the ledger for exchanges that this server cannot prove alone, and fetches what is missing.
 //!
 //! # Specification
 //!
-//! It begins where it was certain of all before, and stays some seconds behind the ledger's end: what is new comes by itself. An exchange is lacking if its token is
-//! not here, or its certificate, as long as its signed bytes are kept. Tokens are asked for first, many with one call to each member. If no member has one, since
-//! whoever was to make it died, they make it, one member after the other. Members of a version that does not know the call give their tokens, or
-//! shares, as they do to anybody who collects them. Certificates are asked for as if somebody waited for them.
+//! The scan starts at the watermark, and stays a few seconds behind the end of the ledger, where tokens arrive by
+//! themselves. An exchange is incomplete if it lacks its token, or lacks its quorum certificate while its evidence is
+//! retained. Tokens are requested first, in one batch per member. If no member has one, because its collector crashed,
+//! the members take turns at making it. Members whose version lacks the batch call are asked for tokens or shares in
+//! the usual way. Certificates are requested as if a client were waiting.
 //!
-//! All of it goes in small steps, with rests between them while the cluster makes new verdicts.
-//!
-//! What can't be had now is tried again, after pauses that grow: others may be away.
+//! The scan works in small steps, and pauses between them while the cluster is deciding new verdicts. Failures are
+//! retried with backoff, since other members may be down.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -262,7 +262,10 @@ impl RepairScan {
         if first > self.written {
             self.inner.ledger.put_proved_from(self.database, first).await?;
             if self.written == 1 {
-                info!(entries = first - 1, "this server has complete proofs for the verdicts of these entries");
+                info!(
+                    entries = first - 1,
+                    "this server has complete proofs for the verdicts of these entries"
+                );
             }
             self.written = first;
         }

@@ -1,8 +1,8 @@
-//! Checking copies: many together, and when there is time.
+//! Verifies replicated tokens in batches, in idle time.
 //!
-//! Each token costs every member about a tenth of what an exchange does, and releases would come later by that. So as long as tokens go on coming, there
-//! is traffic, and only a small part of the time is spent on this: the more copies wait in memory, the larger. When it is quiet all are checked
-//! at once.
+//! Verifying a token costs each member about a tenth of an exchange, which would delay releases. So while tokens keep
+//! arriving, only a small fraction of the time is spent on it, growing with the backlog. When the server is idle, all
+//! are verified at once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

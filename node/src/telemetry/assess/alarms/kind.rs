@@ -1,4 +1,4 @@
-//! What kind of alarm it is, whose it is, and which page of the documentation says what to do: by these an alarm is acknowledged.
+//! An alarm's kind, its member, and its runbook. Alarms are acknowledged by kind and member.
 
 use super::{Node, Share};
 
