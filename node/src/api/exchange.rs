@@ -181,7 +181,7 @@ impl ExchangeService {
         verdict: Verdict,
         request: Request<PartyRequest>,
     ) -> Answer<Outcome> {
-        let limit = progress_timeout(&request, self.limit);
+        let limit = request_timeout(&request, self.limit);
         let span = tracing::debug_span!(target: TARGET, "submit", %verdict, exchange = Empty);
         let work = async {
             let mut permit = self.enter_early(method, &request).await?;
@@ -316,7 +316,7 @@ impl Service for ExchangeService {
     }
 
     async fn get_status(&self, request: Request<PartyRequest>) -> Answer<Outcome> {
-        let limit = progress_timeout(&request, self.limit);
+        let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Status, request).await?;
             Ok(Response::new(outcome(self.standing(&taken, Method::Status).await?)))
@@ -327,7 +327,7 @@ impl Service for ExchangeService {
     type WatchStream = BoxStream<'static, Result<Outcome, Status>>;
 
     async fn watch(&self, request: Request<PartyRequest>) -> Answer<Self::WatchStream> {
-        let limit = progress_timeout(&request, self.limit);
+        let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let arrival = request.extensions().get::<ArrivalPermit>().cloned();
             // Who waits does no work: its turn is free.
@@ -338,7 +338,7 @@ impl Service for ExchangeService {
     }
 
     async fn get_proof(&self, request: Request<PartyRequest>) -> Answer<ProofParts> {
-        let limit = progress_timeout(&request, self.limit);
+        let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Proof, request).await?;
             if let Some((exchange, certificate, token)) =
@@ -370,7 +370,7 @@ impl Service for ExchangeService {
     }
 
     async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
-        let limit = progress_timeout(&request, self.limit);
+        let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Status, request).await?;
             Ok(Response::new(self.posting(&taken.admitted)))
@@ -386,7 +386,7 @@ impl Service for ExchangeService {
         {
             return Err(self.admission.window.shed());
         }
-        let limit = progress_timeout(&request, self.limit);
+        let limit = request_timeout(&request, self.limit);
         within(limit, async {
             let taken = self.admit_query(Method::Proof, request).await?;
             self.share(&taken.admitted, limit).await.map(Response::new)
@@ -458,7 +458,7 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Answer<T>>) -> An
 }
 
 /// How long to work on a request: an answer that says what to do next must arrive before the caller gives up.
-fn patience<T>(request: &Request<T>, most: Duration) -> Duration {
+fn request_timeout<T>(request: &Request<T>, most: Duration) -> Duration {
     let asked = limit(request, Duration::MAX);
     most.min(asked / 10 * 9)
 }
@@ -497,10 +497,10 @@ mod tests {
         assert_eq!(limit(&request, Duration::from_secs(10)), Duration::from_millis(1500));
         request.metadata_mut().insert("grpc-timeout", "99999999H".parse().unwrap());
         assert_eq!(limit(&request, Duration::from_secs(10)), Duration::from_secs(10));
-        assert_eq!(progress_timeout(&request, Duration::from_secs(10)), Duration::from_secs(10));
+        assert_eq!(request_timeout(&request, Duration::from_secs(10)), Duration::from_secs(10));
         request.metadata_mut().insert("grpc-timeout", "1S".parse().unwrap());
         assert_eq!(
-            progress_timeout(&request, Duration::from_secs(10)),
+            request_timeout(&request, Duration::from_secs(10)),
             Duration::from_millis(900),
             "before the caller gives up"
         );

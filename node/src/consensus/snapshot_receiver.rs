@@ -180,7 +180,7 @@ async fn outvoted(mut votes: watch::Receiver<RaftServerMetrics<u64, Member>>, vo
 }
 
 /// How long the next part of a snapshot may take, after so many bytes in so much time; none if that was too little.
-fn progress_timeout(bytes: usize, elapsed: Duration) -> Option<Duration> {
+fn next_chunk_timeout(bytes: usize, elapsed: Duration) -> Option<Duration> {
     let chunks = u32::try_from(bytes / CHUNK_BYTES).unwrap_or(u32::MAX);
     Some(network::longest(chunks).checked_sub(elapsed)?.min(NEXT_PART_TIME))
 }
@@ -203,7 +203,7 @@ where
             let seconds = began.elapsed().as_secs();
             Refusal::BrokenOff(format!("timed out after receiving {bytes} bytes in {seconds} s"))
         };
-        let patience = progress_timeout(bytes, began.elapsed()).ok_or_else(slow)?;
+        let patience = next_chunk_timeout(bytes, began.elapsed()).ok_or_else(slow)?;
         let chunk = tokio::select! {
             chunk = timeout(patience, chunks.next()) => chunk,
             () = feed.closed() => return Ok(()),
@@ -240,10 +240,10 @@ mod tests {
     #[test]
     fn a_snapshot_that_brings_next_to_nothing_is_given_up() {
         let seconds = Duration::from_secs;
-        assert_eq!(progress_timeout(0, seconds(0)), Some(NEXT_PART_TIME));
-        assert_eq!(progress_timeout(0, seconds(119)), Some(seconds(1)));
-        assert_eq!(progress_timeout(CHUNK_BYTES - 1, seconds(121)), None, "however many parts it comes in");
-        assert_eq!(progress_timeout(CHUNK_BYTES, seconds(121)), Some(seconds(9)));
-        assert_eq!(progress_timeout(1000 * CHUNK_BYTES, seconds(9000)), Some(NEXT_PART_TIME));
+        assert_eq!(next_chunk_timeout(0, seconds(0)), Some(NEXT_PART_TIME));
+        assert_eq!(next_chunk_timeout(0, seconds(119)), Some(seconds(1)));
+        assert_eq!(next_chunk_timeout(CHUNK_BYTES - 1, seconds(121)), None, "however many parts it comes in");
+        assert_eq!(next_chunk_timeout(CHUNK_BYTES, seconds(121)), Some(seconds(9)));
+        assert_eq!(next_chunk_timeout(1000 * CHUNK_BYTES, seconds(9000)), Some(NEXT_PART_TIME));
     }
 }

@@ -60,7 +60,7 @@ macro_rules! step {
         if tracing::Span::current().is_none() {
             tracing::Span::none()
         } else {
-            tracing::debug_span!(target: $crate::host::spans::TARGET, $($what)+)
+            tracing::debug_span!(target: $crate::host::trace_spans::TARGET, $($what)+)
         }
     };
 }

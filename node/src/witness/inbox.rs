@@ -111,7 +111,7 @@ mod tests {
             assert_eq!(taken, 200, "what does not fit is dropped");
         }
         assert!(senders.send(0, 0).now_or_never().is_none(), "or waits for room");
-        assert!(senders.push(3, 7) && senders.hand_in(4, 8), "others have their places");
+        assert!(senders.push(3, 7) && senders.push(4, 8), "others have their places");
         assert!(!senders.push(5, 9), "there is no such member");
 
         let turn = inbox.turn().await;

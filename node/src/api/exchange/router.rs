@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use super::forward::{EpochDirection, Forwarder};
-use super::{dropped_by_policy, progress_timeout, state};
+use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_engines::{ActiveEngine, Engines, not_begun};
 use crate::api::error::{self, Answer};
@@ -64,7 +64,7 @@ macro_rules! routed {
             Route::Engine(engine) => engine.exchange.$call($request).await,
             Route::History(record) => Ok(Response::new($stored(*record))),
             Route::Forward(forwarding) => {
-                let limit = progress_timeout(&$request, $router.limit);
+                let limit = request_timeout(&$request, $router.limit);
                 let call = async |mut client: super::forward::Client, request| client.$call(request).await;
                 Box::pin(forwarding.ask($request.into_inner(), limit, false, call)).await
             }
@@ -140,8 +140,7 @@ impl ExchangeRouter {
             // The deadline may pass before the old members answer.
             let _ = engine.contact.check_time(&admitted, &receipt).await;
         }
-        let _ =
-            timeout(progress_timeout(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
+        let _ = timeout(request_timeout(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
         true
     }
 
