@@ -1,9 +1,9 @@
-//! A node's own configuration: where its files are, where it listens, how patient its Raft is.
+//! A server's local configuration: file paths, listen addresses, Raft timeouts and limits.
 //!
-//! Nothing that the cluster must agree on is configured here: members, quorum, skew, grace and lifetimes stand in the
-//! view. Relative paths are relative to the file's own folder. An unknown key is an error, so that a typo can't pass for
-//! a default. A value is taken from the environment (`FAIRPOSTD_…`, a double underscore between table and key) before the
-//! file, and from the file before the default.
+//! Nothing that the cluster must agree on is configured here: members, quorum, skew, grace period and lifetimes are in
+//! the view. Relative paths are resolved against the file's directory. Unknown keys are errors, so that a typo does not
+//! silently select a default. Environment variables (`FAIRPOSTD_…`, with a double underscore between table and key)
+//! override the file.
 
 pub mod credential;
 
@@ -19,7 +19,7 @@ use figment::providers::{Env, Format, Toml};
 use serde::de::{self, DeserializeOwned};
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::Keep;
+use crate::consensus::LogRetention;
 
 /// What the names of environment variables for a node's configuration begin with. The commands have prefixes of their
 /// own, so that a variable for one is never taken for the other's.
@@ -36,7 +36,7 @@ const SHOWN: usize = 600;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("there is no configuration at {0}; `fairpostctl init` makes one")]
+    #[error("there is no configuration at {0}; `fairpostctl init` creates one")]
     Missing(PathBuf),
     /// It can't be reached, which says nothing of whether there is one.
     #[error("the configuration {path} can't be read: {source}")]
@@ -126,13 +126,13 @@ pub struct Config {
     pub telemetry: Telemetry,
     /// How it joins a cluster that has a key already; none: it is in the first epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub joins: Option<Joins>,
+    pub joins: Option<JoinFiles>,
 }
 
 /// The files by which a server joins in a change of the cluster ([`crate::epochs`]).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Joins {
+pub struct JoinFiles {
     /// The approved change.
     pub change: PathBuf,
     /// The cluster's trust file from before the change.
@@ -142,7 +142,7 @@ pub struct Joins {
     pub share: Option<PathBuf>,
 }
 
-/// Where spans of requests go: see [`crate::host::spans`].
+/// Where spans of requests go: see [`crate::host::trace_spans`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct Telemetry {
@@ -170,16 +170,16 @@ pub struct Log {
 
 impl Default for Log {
     fn default() -> Self {
-        let keep = Keep::default();
+        let keep = LogRetention::default();
         Self { keep_bytes: keep.bytes, keep_minutes: keep.time.as_secs() / 60 }
     }
 }
 
 impl Log {
     /// As the consensus layer has it.
-    pub fn keep(&self) -> Keep {
+    pub fn keep(&self) -> LogRetention {
         let time = Duration::from_secs(self.keep_minutes.saturating_mul(60));
-        Keep { bytes: self.keep_bytes, time }
+        LogRetention { bytes: self.keep_bytes, time }
     }
 }
 
@@ -277,8 +277,8 @@ impl Limits {
         let requests_per_connection = self.requests_per_connection;
         if requests_per_connection < LEAST_REQUESTS {
             return Err(format!(
-                "limits.requests_per_connection is {requests_per_connection}; expected {LEAST_REQUESTS} or more, which the other \
-                 members' connections need as well"
+                "limits.requests_per_connection is {requests_per_connection}; expected {LEAST_REQUESTS} or more, \
+                 because connections between members need that many"
             ));
         }
         let all = serde_json::to_value(self).map_err(|error| error.to_string())?;
@@ -295,7 +295,7 @@ impl Limits {
         for ((whole, bound), (part, found)) in parts.iter().zip(parts.iter().skip(1)) {
             if found > bound {
                 return Err(format!(
-                    "limits.{part} is {found}; expected at most limits.{whole} ({bound}), which it is a part of"
+                    "limits.{part} is {found}; expected at most limits.{whole} ({bound}), which includes it"
                 ));
             }
         }
@@ -331,7 +331,7 @@ fn default_share() -> PathBuf {
 pub fn warn_of_ignored_variables() {
     let ignored = platform::service_links(ENVIRONMENT).join(", ");
     if !ignored.is_empty() {
-        tracing::warn!(ignored, "variables that Kubernetes sets for a Service are no configuration");
+        tracing::warn!(ignored, "ignoring environment variables that Kubernetes sets for a Service");
     }
 }
 
@@ -354,11 +354,11 @@ impl Config {
         })?;
         let conflict = |problem| Error::Conflict { path: path.to_owned(), problem };
         if !found.is_file() {
-            return Err(conflict("it is no regular file".into()));
+            return Err(conflict("it is not a regular file".into()));
         }
         let size = found.len();
         if size > MAX_BYTES {
-            return Err(conflict(format!("it has {size} bytes, at most {MAX_BYTES} are read")));
+            return Err(conflict(format!("it has {size} bytes; the limit is {MAX_BYTES}")));
         }
         let environment =
             Env::prefixed(ENVIRONMENT).ignore(OWN).filter(|key| !platform::is_service_link(key.as_str()));
@@ -410,7 +410,7 @@ impl Config {
         }
         let raft = self.raft;
         if self.name.is_empty() {
-            return Err("name is empty; expected the node's name in the view".into());
+            return Err("name is empty; expected this server's member name in the cluster".into());
         }
         if raft.heartbeat_millis == 0 || raft.heartbeat_millis > raft.election_min_millis / 2 {
             return Err(format!(
@@ -487,13 +487,13 @@ mod tests {
         assert!(matches!(error, Error::Unreached { .. }), "{error}");
         assert!(error.to_string().contains("Not a directory"), "{error}");
         let error = Config::load(folder.path()).unwrap_err().to_string();
-        assert!(error.contains("no regular file"), "{error}");
+        assert!(error.contains("not a regular file"), "{error}");
     }
 
     #[test]
     fn a_file_too_large_to_be_one_is_not_read() {
         let error = load(&"# no configuration\n".repeat(10_000)).unwrap_err();
-        assert!(error.contains("at most 65536 are read"), "{error}");
+        assert!(error.contains("the limit is 65536"), "{error}");
     }
 
     #[test]

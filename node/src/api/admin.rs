@@ -1,4 +1,4 @@
-//! The service for operators.
+//! The gRPC service for operators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,22 +20,22 @@ use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::admission::Admission;
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::Answer;
-use super::{alarms, blame, error, level, revocation};
-use crate::consensus::Declined;
+use super::{alarms, blame, error, feature_level, revocation};
+use crate::consensus::TransferDeclined;
+use crate::host::fair_semaphore::off_thread;
 use crate::host::log_output;
-use crate::host::turns::off_thread;
 use crate::keys::Passphrase;
-use crate::telemetry::Own;
+use crate::telemetry::LocalStatus;
 
 /// The longest for which a node leaves the lead to others when it is told to step down.
 const REST: Duration = Duration::from_secs(600);
 const LONGEST_FILTER: usize = 1024;
 
 pub struct AdminService {
-    pub gate: Gate,
-    pub own: Own,
+    pub gate: Authenticator,
+    pub own: LocalStatus,
     pub metrics: crate::telemetry::Exporter,
     pub index: u16,
     pub admission: Arc<Admission>,
@@ -84,9 +84,13 @@ impl Admin for AdminService {
         let rest = Duration::from_millis(request.into_inner().rest_millis).min(REST);
         let raft = self.own.contact.consensus.status();
         if !self.own.contact.consensus.is_leader() {
-            return Err(error::precondition("not_leader", format!("{} does not lead", self.own.name), &[]));
+            return Err(error::precondition(
+                "not_leader",
+                format!("{} is not the leader", self.own.name),
+                &[],
+            ));
         }
-        info!(%by, ?rest, "an operator has this node step down");
+        info!(%by, ?rest, "stepping down as leader at an operator's request");
         // Where nobody takes the lead, this node is silent from now on, and another is elected.
         let _ = self.own.contact.consensus.step_down(rest, None).await;
         Ok(Response::new(StepDownResponse { term: raft.term }))
@@ -104,11 +108,11 @@ impl Admin for AdminService {
                 format!("there is no member {successor:?}; `fairpostctl member list` shows them"),
             ));
         };
-        info!(%by, successor, ?rest, "an operator has this node hand the lead to another");
+        info!(%by, successor, ?rest, "transferring leadership at an operator's request");
         let handed = consensus.step_down(rest, Some(u64::from(to))).await;
         handed.map_err(|declined| match declined {
-            Declined::NotLeader => {
-                error::precondition("not_leader", format!("{} does not lead", self.own.name), &[])
+            TransferDeclined::NotLeader => {
+                error::precondition("not_leader", format!("{} is not the leader", self.own.name), &[])
             }
             declined => error::precondition("not_taken", declined.to_string(), &[]),
         })?;
@@ -119,13 +123,13 @@ impl Admin for AdminService {
         let by = self.gate.operator_alone(&request)?;
         let drained = request.into_inner().drained;
         if drained != self.own.contact.drain.is_drained() {
-            info!(%by, drained, "an operator says whether this node takes requests");
+            info!(%by, drained, "an operator changed this server's drain state");
             self.own.contact.drain.set(drained);
         }
         if drained {
             self.own.contact.consensus.rest(None);
         } else {
-            self.own.contact.consensus.rest_no_more();
+            self.own.contact.consensus.allow_leadership();
         }
         Ok(Response::new(Drained {
             under_way: self.admission.under_way() as u64,
@@ -145,7 +149,7 @@ impl Admin for AdminService {
         let witness = self.own.contact.witness.clone();
         let opened = alone(&self.opening, move || witness.open_share(passphrase.as_ref())).await?;
         opened.map_err(|fault| {
-            warn!(%fault, "the share was not opened");
+            warn!(%fault, "failed to unlock the key share");
             error::precondition("not_opened", fault.to_string(), &[])
         })?;
         Ok(Response::new(OpenShareResponse {}))
@@ -194,24 +198,26 @@ impl Admin for AdminService {
 
     async fn raise_level(&self, request: Request<RaiseLevelRequest>) -> Answer<RaiseLevelResponse> {
         self.gate.operator(&request)?;
-        let level = level::raise(&self.own.contact, request.into_inner().upgrade).await?;
+        let level = feature_level::raise(&self.own.contact, request.into_inner().upgrade).await?;
         Ok(Response::new(RaiseLevelResponse { level: level.get().into() }))
     }
 
     async fn set_log_filter(&self, request: Request<SetLogFilterRequest>) -> Answer<LogFilter> {
         self.gate.operator_or(&request, self.index)?;
         let filter = log_output::filter().ok_or_else(|| {
-            error::unavailable("this node's log is not its own: whoever started it decides what is logged")
+            error::unavailable(
+                "the log filter cannot be changed: the program that embeds this server controls logging",
+            )
         })?;
         if let Some(asked) = request.into_inner().filter {
             let wanted = if asked.is_empty() { &filter.configured } else { &asked };
             let bad = |problem: String| error::bad_field("filter", "malformed", problem);
             if wanted.len() > LONGEST_FILTER {
-                return Err(bad(format!("a filter has at most {LONGEST_FILTER} bytes")));
+                return Err(bad(format!("the log filter is too long: the limit is {LONGEST_FILTER} bytes")));
             }
             let set = filter.set(wanted);
-            set.map_err(|problem| bad(format!("{asked:?} is no filter for the log: {problem}")))?;
-            info!(filter = wanted, "this node logs something else, until a restart");
+            set.map_err(|problem| bad(format!("{asked:?} is not a valid log filter: {problem}")))?;
+            info!(filter = wanted, "log filter changed until the next restart");
         }
         Ok(Response::new(filter.shown()))
     }
@@ -224,7 +230,7 @@ async fn alone<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
     let turn = Arc::clone(opening).lock_owned().await;
-    off_thread(turn, work).await.map_err(|_| error::unavailable("the node stops"))
+    off_thread(turn, work).await.map_err(|_| error::unavailable("the server is shutting down"))
 }
 
 #[cfg(test)]

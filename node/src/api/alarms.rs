@@ -1,13 +1,13 @@
-//! Alarms of which operators know.
+//! Acknowledging alarms, on an operator's request.
 
 use fairpost_api::v1::{AcknowledgeAlarmRequest, AcknowledgeAlarmResponse};
 use tonic::{Request, Response};
 
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::Answer;
 use super::{blame, error};
 use crate::host::clock;
-use crate::telemetry::Own;
+use crate::telemetry::LocalStatus;
 use crate::telemetry::acknowledgements::Acknowledgement;
 use crate::telemetry::assess::Kind;
 
@@ -16,33 +16,33 @@ const COMMENT: usize = 200;
 
 /// Keeps in mind that an operator knows of an alarm. No member may say so: it could make its own quiet.
 pub(super) async fn acknowledge(
-    gate: &Gate,
-    own: &Own,
+    gate: &Authenticator,
+    own: &LocalStatus,
     request: Request<AcknowledgeAlarmRequest>,
 ) -> Answer<AcknowledgeAlarmResponse> {
     let by = gate.operator_alone(&request)?;
     let AcknowledgeAlarmRequest { member, alarm, until_millis, comment } = request.into_inner();
     let kind = Kind::parse(&alarm).ok_or_else(|| {
         let words = Kind::ALL.map(Kind::word).join(", ");
-        error::bad_field(
-            "alarm",
-            "malformed",
-            format!("there is no alarm of the kind {alarm:?}; there are {words}"),
-        )
+        error::bad_field("alarm", "malformed", format!("unknown alarm kind {alarm:?}; the kinds are {words}"))
     })?;
     if kind.is_members() {
         blame::member(&own.contact.view, &member)?;
     } else if !member.is_empty() {
-        return Err(error::bad_field("member", "malformed", format!("{alarm} is about the whole cluster")));
+        return Err(error::bad_field(
+            "member",
+            "malformed",
+            format!("the alarm {alarm} applies to the whole cluster, not to one member"),
+        ));
     }
     if comment.chars().count() > COMMENT || comment.chars().any(char::is_control) {
-        let problem = format!("a comment is one line of at most {COMMENT} characters");
+        let problem = format!("a comment must be one line of at most {COMMENT} characters");
         return Err(error::bad_field("comment", "malformed", problem));
     }
     let known = Acknowledgement { member, alarm, until_millis, by: hex::encode(by.as_bytes()), comment };
     let kept = own.acknowledgements.clone();
     let written = tokio::task::spawn_blocking(move || kept.set(known, clock::now())).await;
-    let written = written.map_err(|_| error::unavailable("the node stops"))?;
+    let written = written.map_err(|_| error::unavailable("the server is shutting down"))?;
     written.map_err(error::internal)?;
     Ok(Response::new(AcknowledgeAlarmResponse {}))
 }

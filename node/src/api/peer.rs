@@ -24,20 +24,22 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::{Instrument as _, Span, debug_span};
 
 use super::admission::Admission;
-use super::auth::Gate;
-use super::contact::Contact;
+use super::auth::Authenticator;
+use super::contact::RequestCoordinator;
 use super::error::{self, Answer};
 use super::exchange::limit;
-use crate::consensus::{Compared, MAX_SUSPICIONS, Position, sequencer};
-use crate::host::halt::halted;
-use crate::host::spans::{self, TARGET, step};
-use crate::ledger::{Owner, Standing, round};
-use crate::members::wire::{self, HEADS, OLD, acknowledgement, ballot_vote, bounded, handed, received};
-use crate::members::{EraNews, Hears};
-use crate::messages::Received;
+use crate::consensus::{LogComparison, MAX_SUSPICIONS, Position, sequencer};
+use crate::host::shutdown::halted;
+use crate::host::trace_spans::{self, TARGET, step};
+use crate::ledger::{ExchangeStatus, Owner, round};
+use crate::members::wire::{
+    self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received, received_bundle,
+};
+use crate::members::{LogResetStatus, VoteReceiver};
+use crate::messages::ReceivedVote;
 use crate::messages::bundle::OWN;
-use crate::recovery::fork::heads::Heads;
-use crate::recovery::healing;
+use crate::recovery::fork::equivocation::EntryHeaders;
+use crate::recovery::log_reset;
 use crate::store::{self, VerifiedToken};
 use crate::witness::{self, Handle};
 
@@ -53,12 +55,12 @@ const RETRY: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 pub struct PeerService {
-    pub gate: Gate,
+    pub gate: Authenticator,
     /// Whose turn it is to have shares signed, or what else takes a thread its time.
     pub admission: Arc<Admission>,
-    pub contact: Contact,
-    pub heads: Heads,
-    pub healing: healing::Handle,
+    pub contact: RequestCoordinator,
+    pub heads: EntryHeaders,
+    pub healing: log_reset::Handle,
     pub calls: Arc<Places<u16>>,
     /// When it is true, streams that stay open end.
     pub halted: watch::Receiver<bool>,
@@ -96,7 +98,7 @@ impl PeerService {
         position: Position,
         lacking: Option<u64>,
         stood: Option<(u64, Digest)>,
-    ) -> Result<Compared, Status> {
+    ) -> Result<LogComparison, Status> {
         let ledger = self.contact.ledger.clone();
         // Whoever names an entry needs a few bytes, and that may have megabytes.
         let compared = self.admission.share(member, move || {
@@ -108,7 +110,7 @@ impl PeerService {
                 }
                 _ => false,
             };
-            Ok::<_, store::Error>(Compared { committed, ..compared })
+            Ok::<_, store::Error>(LogComparison { committed, ..compared })
         });
         compared.await?.map_err(error::internal)
     }
@@ -117,7 +119,7 @@ impl PeerService {
         let member = self.gate.member(request)?;
         let place = self.calls.take(member);
         let place =
-            place.ok_or_else(|| error::overloaded("too many calls of this member are under way", RETRY))?;
+            place.ok_or_else(|| error::overloaded("too many concurrent calls from this member", RETRY))?;
         Ok((member, place))
     }
 }
@@ -127,7 +129,7 @@ impl Peer for PeerService {
     async fn forward(&self, request: Request<ForwardRequest>) -> Answer<ForwardResponse> {
         let (member, _place) = self.caller(&request)?;
         self.contact.space.check()?;
-        let parents = spans::attached(request.metadata());
+        let parents = trace_spans::attached(request.metadata());
         let commands = request.into_inner().commands;
         bounded("commands", commands.len(), entry::MAX_COMMANDS)?;
         // What came goes as it is read: commands may wait for long.
@@ -140,13 +142,17 @@ impl Peer for PeerService {
         let tenure = self.contact.ledger.tenure();
         let of_next = |command: &Command| matches!(command, Command::Party(demand) if tenure.owner_of(&demand.nro) == Owner::Next);
         if tenure.ends().is_some() && commands.iter().any(of_next) {
-            return Err(error::unavailable("the next epoch decides this exchange"));
+            return Err(error::unavailable(
+                "this exchange belongs to the next epoch, whose members decide it",
+            ));
         }
         let unordered = |fault: sequencer::Error| error::unavailable(fault.to_string());
         let room = self.contact.sequencer.room(member, &commands).map_err(unordered)?;
         self.check(member, &commands).await?;
-        let spans =
-            spans::under(&parents, || debug_span!(target: TARGET, "forward", commands = commands.len()));
+        let spans = trace_spans::under(
+            &parents,
+            || debug_span!(target: TARGET, "forward", commands = commands.len()),
+        );
         let first = spans.first().cloned().unwrap_or_else(Span::none);
         let ordered = self.contact.sequencer.order_in(room, commands).instrument(first).await;
         Ok(Response::new(ForwardResponse { results: ordered.map_err(unordered)? }))
@@ -163,7 +169,7 @@ impl Peer for PeerService {
             .map_err(|fault| malformed("suspicions", fault.to_string()))?;
         if !command.is_empty() {
             let Ok(Command::Party(demand)) = Command::parse(&command) else {
-                return Err(malformed("command", "a party's command expected".into()));
+                return Err(malformed("command", "expected a command from a sender or recipient".into()));
             };
             let asked = self.contact.trials.asked(&self.contact, member, demand);
             asked.map_err(|fault| error::evidence("command", &fault))?;
@@ -182,7 +188,7 @@ impl Peer for PeerService {
             let votes = votes.into_iter().map(received).collect::<Result<_, _>>()?;
             let acknowledgements =
                 acknowledgements.iter().map(|bytes| acknowledgement(bytes)).collect::<Result<_, _>>()?;
-            self.contact.witness.take_in(member, votes, acknowledgements).await;
+            self.contact.witness.ingest(member, votes, acknowledgements).await;
         }
         Ok(Response::new(CastVotesResponse {}))
     }
@@ -208,9 +214,9 @@ impl Peer for PeerService {
         }
         votes.truncate(MOST);
         acknowledgements.truncate(MOST);
-        let Compared { committed, parted } = match self.contact.consensus.locate(position).await {
+        let LogComparison { committed, parted } = match self.contact.consensus.locate(position).await {
             Some(position) => self.compare(member, position, first, stood).await?,
-            None => Compared::default(),
+            None => LogComparison::default(),
         };
         Ok(Response::new(GetVotesResponse {
             committed,
@@ -224,7 +230,8 @@ impl Peer for PeerService {
         let (_, _place) = self.caller(&request)?;
         let GetStatementRequest { exchange, round } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
-        let malformed = || error::bad_field("round", "malformed", "rounds count from 1".into());
+        let malformed =
+            || error::bad_field("round", "malformed", "the round number must be at least 1".into());
         let round = Round::new(round).ok_or_else(malformed)?;
         let statement =
             self.contact.collector.statement(&exchange, round).await.map_err(|fault| match fault {
@@ -268,9 +275,9 @@ impl Peer for PeerService {
     async fn heal(&self, request: Request<HealRequest>) -> Answer<HealResponse> {
         let (member, _place) = self.caller(&request)?;
         let HealRequest { era, call, start } = request.into_inner();
-        let told = self.healing.answer(member, EraNews { era, call, start }).await;
-        let unhealthy = || Status::unavailable("this node is not known to be healthy");
-        let EraNews { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;
+        let told = self.healing.answer(member, LogResetStatus { era, call, start }).await;
+        let unhealthy = || Status::unavailable("this server is not known to be healthy");
+        let LogResetStatus { era, call, start } = told.map_err(error::internal)?.ok_or_else(unhealthy)?;
         Ok(Response::new(HealResponse { era, call, start }))
     }
 
@@ -280,7 +287,7 @@ impl Peer for PeerService {
             return Err(error::unavailable(reason));
         }
         let (view, message) = (Arc::clone(&self.contact.view), request.into_inner());
-        let handed = self.admission.share(member, move || handed(&view, message)).await??;
+        let handed = self.admission.share(member, move || received_bundle(&view, message)).await??;
         let exchange = handed.leaf().exchange;
         self.contact.witness.take_over(handed).await.map_err(|fault| match fault {
             witness::Error::Closed(reason) => error::unavailable(reason),
@@ -298,15 +305,15 @@ impl Peer for PeerService {
         let (member, place) = self.caller(&request)?;
         // An answer must be on its way before the caller gives up.
         let wait = limit(&request, LONGEST_WAIT) * 9 / 10;
-        let parents = spans::attached(request.metadata());
+        let parents = trace_spans::attached(request.metadata());
         let exchanges = request.into_inner().exchanges;
         bounded("exchanges", exchanges.len(), MOST)?;
         let exchanges: Vec<ExchangeId> =
             exchanges.iter().map(|id| ExchangeId::from_slice(id)).collect::<Option<_>>().ok_or_else(
-                || error::bad_field("exchanges", "malformed", "an exchange id has 32 bytes".into()),
+                || error::bad_field("exchanges", "malformed", "an exchange ID must be 32 bytes long".into()),
             )?;
         let asked = exchanges.len();
-        let spans = spans::under(&parents, || debug_span!(target: TARGET, "share", exchanges = asked));
+        let spans = trace_spans::under(&parents, || debug_span!(target: TARGET, "share", exchanges = asked));
         let first = spans.first().cloned().unwrap_or_else(Span::none);
         let decided: FuturesUnordered<_> = exchanges
             .into_iter()
@@ -332,8 +339,8 @@ impl Peer for PeerService {
 }
 
 /// What members answer comes in like what they send by themselves.
-impl Hears for Handle {
-    fn hear_votes(&self, member: u16, votes: Vec<Received>) {
+impl VoteReceiver for Handle {
+    fn hear_votes(&self, member: u16, votes: Vec<ReceivedVote>) {
         self.receive(member, votes);
     }
 
@@ -349,11 +356,11 @@ fn apart(sequences: Vec<u64>, held: impl Fn(&u64) -> bool) -> (Vec<u64>, Vec<u64
     (held, old)
 }
 
-type Told = (Vec<Received>, Vec<Signed<Acknowledgement>>);
+type VotesAndAcks = (Vec<ReceivedVote>, Vec<Signed<Acknowledgement>>);
 
 /// The votes on these entries, and the acknowledgements of their leaves, until it is enough for one answer.
-fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<Told, witness::Error> {
-    let (mut votes, mut acknowledgements) = Told::default();
+fn tell(witness: &Handle, sequences: Vec<u64>) -> Result<VotesAndAcks, witness::Error> {
+    let (mut votes, mut acknowledgements) = VotesAndAcks::default();
     for sequence in sequences {
         votes.extend(witness.votes(sequence)?);
         acknowledgements.extend(witness.acknowledgements(sequence)?);
@@ -369,7 +376,7 @@ enum Ready {
     /// Its token, whatever this node has promised.
     Decided(Verdict, VerifiedToken),
     /// A share: it is certified.
-    Certified(Standing),
+    Certified(ExchangeStatus),
     /// Perhaps a share, on a certificate that was handed over, or on the own one.
     Handed,
     /// Nothing, in all the time that there was.
@@ -382,7 +389,7 @@ async fn ready(witness: Handle, id: ExchangeId, wait: Duration) -> (ExchangeId, 
         return (id, Ready::Decided(verdict, token));
     }
     // What was handed over need not wait for long: the own log may never have it. And it may be of a later round than what stands there.
-    let was_handed = matches!(witness.was_handed(&id), Ok(true));
+    let was_handed = matches!(witness.has_bundle(&id), Ok(true));
     let wait = if was_handed { wait.min(OWN) } else { wait };
     let certified = tokio::time::timeout(wait, witness.certified(&id)).await;
     let ready = match certified {
@@ -420,14 +427,14 @@ fn share_result(id: ExchangeId, given: Result<(Verdict, Share), witness::Error>)
             ShareResult { share: share.to_bytes().to_vec(), verdict: verdict.code().into(), ..none }
         }
         Err(problem) => {
-            tracing::debug!(exchange = %id, %problem, "gives no share");
+            tracing::debug!(exchange = %id, %problem, "refusing to give a signature share");
             none
         }
     }
 }
 
 fn no_history() -> Status {
-    error::bad_field("history", "malformed", "a history has 32 bytes".into())
+    error::bad_field("history", "malformed", "a history digest must be 32 bytes long".into())
 }
 
 #[cfg(test)]

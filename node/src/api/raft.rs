@@ -1,16 +1,16 @@
-//! The service that carries Raft's messages, and this node's side of it.
+//! The gRPC transport for Raft messages: both the service and the client.
 //!
-//! A stream to a member is opened by its first message. To open it first and send then would take two round trips, which on a
-//! slow network is longer than Raft waits.
+//! A stream to a member is opened together with its first message. Opening it first would cost two round trips, which
+//! on a slow network exceeds Raft's timeout.
 //!
-//! What a message may say is for the consensus layer's guard; here it is made sure who says it.
+//! This module authenticates the sender. The consensus layer's guard validates the content.
 //!
-//! Entries go over a stream for each member that stays open (a `Line`): a call of its own for each entry would cost
-//! both sides more than the entry does. It carries one message and then its answer, so an answer can't be taken for
-//! another's: a line whose answer nobody waited for is closed, and the next message opens a new one.
+//! Entries travel over one long-lived stream per member (a `PeerStream`), because a separate call would cost more than
+//! the entry itself. A stream carries one request and then its response, so responses cannot be mixed up: if the caller
+//! stops waiting, the stream is closed, and the next message opens a new one.
 //!
-//! Members take part in more than one Raft in their life: in that of their key ceremony, and then in the cluster's. Every call
-//! says which one it is for ([`GROUP`]), and one for another is not answered.
+//! A member belongs to several Raft groups over time: first the key ceremony's, then the cluster's. Every call names
+//! its group ([`GROUP`]), and calls for another group are rejected.
 
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -33,13 +33,13 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::Answer;
 use crate::consensus::guard::Violation;
 use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
-use crate::host::halt::halted;
 use crate::host::log_throttle::{LogThrottle, throttled};
+use crate::host::shutdown::halted;
 use crate::members::calls::{self, connect, consensus_client};
 use crate::telemetry::assess::explain;
 
@@ -47,7 +47,7 @@ use crate::telemetry::assess::explain;
 type Refusals = LogThrottle<(u64, Discriminant<consensus::Refusal>, Option<Discriminant<Violation>>)>;
 
 pub struct RaftService {
-    gate: Gate,
+    gate: Authenticator,
     group: ClusterId,
     consensus: consensus::Handle,
     halted: watch::Receiver<bool>,
@@ -57,7 +57,7 @@ pub struct RaftService {
 impl RaftService {
     /// Hands messages of members for this group to `consensus`, until `halted`.
     pub fn new(
-        gate: Gate,
+        gate: Authenticator,
         group: ClusterId,
         consensus: consensus::Handle,
         halted: watch::Receiver<bool>,
@@ -72,10 +72,10 @@ impl RaftService {
         if found.as_deref() == Some(&self.group.as_bytes()[..]) {
             return Ok(from.into());
         }
-        let found = found.map_or("no group".into(), hex::encode);
+        let found = found.map_or("no Raft group".into(), hex::encode);
         Err(Status::failed_precondition(format!(
-            "this node takes part in the Raft of {}, and the call is for {found}: one of the two has yet to finish, or to \
-             begin, its key ceremony",
+            "this server is in the Raft group of {}, but the call is for {found}: one of the two servers has not \
+             finished, or not started, its key ceremony",
             self.group
         )))
     }
@@ -150,7 +150,7 @@ fn answer(
                 _ => None,
             };
             let kind = (from, discriminant(&refusal), rule);
-            throttled!(refusals, kind => warn, from, %refusal, "a Raft message is refused");
+            throttled!(refusals, kind => warn, from, %refusal, "rejected a Raft message");
             super::error::rejected("raft");
             Err(Status::invalid_argument(refusal.to_string()))
         }
@@ -165,16 +165,16 @@ pub struct RaftTransport {
     /// The connections for snapshots, if they have their own.
     snapshots: Arc<[ConsensusClient<Channel>]>,
     /// The open line to each member, while nothing is under way on it.
-    lines: Arc<Mutex<HashMap<u64, Line>>>,
+    lines: Arc<Mutex<HashMap<u64, PeerStream>>>,
 }
 
 /// An open stream of entries to a member, and of its answers.
-struct Line {
+struct PeerStream {
     messages: mpsc::Sender<RaftMessage>,
     answers: Streaming<RaftMessage>,
 }
 
-impl Line {
+impl PeerStream {
     /// Opens it with its first message: that way there is one round trip, and Raft does not wait for two.
     async fn open(
         mut client: ConsensusClient<Channel>,
@@ -241,7 +241,7 @@ impl Transport for RaftTransport {
                 }
             }
         }
-        let mut line = carried(Line::open(self.client(to)?, self.group, message(request)).await)?;
+        let mut line = carried(PeerStream::open(self.client(to)?, self.group, message(request)).await)?;
         let answer = carried(line.answer().await)?;
         self.lines.lock().insert(to, line);
         Ok(answer)

@@ -1,4 +1,4 @@
-//! The service that takes tokens in, and gives those that there are to members that lack them.
+//! The gRPC service that accepts tokens, and serves them to members that lack them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
 use super::admission::{Admission, Client};
-use super::auth::Gate;
+use super::auth::Authenticator;
 use super::error::{self, Answer};
 use crate::members::wire::{exchange, token, token_copy};
 use crate::messages::{TOKENS, TokenCopy};
-use crate::witness::copies::Handle;
+use crate::witness::token_replication::Handle;
 
 /// How many calls of one member may be under way: it has one for each moment at which it makes tokens.
 const CALLS: usize = 32;
@@ -26,7 +26,7 @@ const CALLS: usize = 32;
 const RETRY: Duration = Duration::from_secs(1);
 
 pub struct TokensService {
-    pub gate: Gate,
+    pub gate: Authenticator,
     /// Whose turn it is to have a token checked.
     pub admission: Arc<Admission>,
     pub view: Arc<View>,
@@ -75,7 +75,7 @@ impl Tokens for TokensService {
             return Err(too_many(tokens.len(), TOKENS));
         }
         let copies = tokens.iter().map(token_copy).collect::<Result<_, _>>()?;
-        self.copies.take_in(member, copies).map_err(error::internal)?;
+        self.copies.ingest(member, copies).map_err(error::internal)?;
         Ok(Response::new(HandInTokensResponse {}))
     }
 
@@ -89,16 +89,16 @@ impl Tokens for TokensService {
         let exchanges = exchanges.iter().map(|id| exchange(id)).collect::<Result<Vec<_>, _>>()?;
         let copies = self.copies.clone();
         let held = spawn_blocking(move || copies.held(&exchanges)).await;
-        let held = held.map_err(|_| error::unavailable("the node stops; ask another"))?;
+        let held = held.map_err(|_| error::unavailable("the server is shutting down; try another server"))?;
         let held = held.map_err(error::internal)?;
         Ok(Response::new(GetTokensResponse { tokens: held.iter().map(token).collect() }))
     }
 }
 
 fn busy() -> Status {
-    error::overloaded("too many calls of this member are under way", RETRY)
+    error::overloaded("too many concurrent calls from this member", RETRY)
 }
 
 fn too_many(found: usize, most: usize) -> Status {
-    error::bad_field("tokens", "too_many", format!("{found} items came; expected 1 to {most}"))
+    error::bad_field("tokens", "too_many", format!("received {found} items; expected 1 to {most}"))
 }

@@ -1,31 +1,31 @@
-//! Watching an exchange: a stream that says how it stands, and ends with the verdict.
+//! Watching an exchange: a stream that reports its state and ends with the verdict.
 //!
 //! # Specification
 //!
-//! The first message comes at once: the verdict, if there is one, or undecided. While there is none, undecided is said
-//! again after every `SIGN_OF_LIFE`, so that the caller can tell a node that waits from one that hangs. A node that may have forgotten
-//! a verdict for now says that instead, and the stream ends: another one knows. A verdict is
-//! the last message. Once deadline and grace have passed by this node's clock, it asks for Expired, and asks again with
-//! every sign of life while the leader's clock says that it is too early.
+//! The first message is sent immediately: the verdict if there is one, otherwise undecided. Undecided is repeated as a
+//! keepalive every `SIGN_OF_LIFE`, so that the client can detect a hung server. A server that may be missing a verdict
+//! temporarily reports that instead and ends the stream, so that the client tries another. A verdict is the last
+//! message. Once the deadline and grace period have passed by this server's clock, it requests the verdict Expired, and
+//! retries at every keepalive while the leader's clock says that it is too early.
 //!
 //! # Relies on
 //!
-//! [`Handle::certified`](crate::witness::Handle::certified) wakes who waits for an exchange, and nobody else:
-//! nothing is polled.
+//! [`Handle::certified`](crate::witness::Handle::certified) wakes only the waiters of that exchange; nothing is polled.
 //!
 //! # Guarantees
 //!
-//! - A watcher costs a place of [`Watchers`], which are counted, for each party and in all; above that the call is turned
-//!   away. No number of connections, addresses or invented recipients gives a party more places ([`Party`]).
-//! - None of a sender's recipients without a certificate, who are one party, takes more than a small part of their places (test
-//!   `one_recipient_without_a_certificate_leaves_places_for_the_others`).
-//! - The place is free when all of the answer has gone out, and not when the verdict was given
-//!   (test `a_watcher_has_its_place_until_its_answer_has_gone_out_or_its_time_is_over`).
-//! - A stream ends after `LONGEST`, and when the node is told to stop: the caller then signs anew.
-//! - A stream whose caller takes nothing is asked for nothing, and can't end so. Its place is free soon after that all the same, and its
-//!   connection cut (test `who_takes_nothing_has_a_place_for_no_longer_than_a_stream_may_last`).
-//! - A caller that goes away takes its place, its waiter and its timers with it: its answer owns all of them, and no task
-//!   is left.
+//! - Each watch takes a permit from [`Watchers`], which has a limit per party and a total limit; beyond them the call
+//!   is rejected. More connections, addresses or invented recipients do not give a party more permits ([`Party`]).
+//! - A sender's recipients without a certificate count as one party, and each gets only a small part of its permits
+//!   (test `one_recipient_without_a_certificate_leaves_places_for_the_others`).
+//! - The permit is released when the whole response has been sent, not when the verdict is known (test
+//!   `a_watcher_has_its_place_until_its_answer_has_gone_out_or_its_time_is_over`).
+//! - A stream ends after `LONGEST`, or on shutdown. The client then signs a new request.
+//! - A stream whose client stops reading is not polled, so it cannot end that way. Its permit is still released soon
+//!   afterwards, and its connection is closed (test
+//!   `who_takes_nothing_has_a_place_for_no_longer_than_a_stream_may_last`).
+//! - When a client disconnects, its permit, waiter and timers are dropped with the response that owns them; no task
+//!   remains.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -42,16 +42,16 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sle
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::admission::layer::Arrival;
+use super::admission::layer::ArrivalPermit;
 use super::admission::window::Window;
 use super::admission::{Admission, Party};
-use super::contact::{Admitted, Contact};
+use super::contact::{RequestCoordinator, VerifiedRequest};
 use super::error;
 use super::exchange::outcome;
 use crate::config::Limits;
 use crate::host::clock;
-use crate::host::halt::halted;
-use crate::ledger::{Exchange, Owner, Stage};
+use crate::host::shutdown::halted;
+use crate::ledger::{Exchange, HandoverStage, Owner};
 use crate::store::VerifiedToken;
 
 /// How often undecided is said again.
@@ -68,7 +68,7 @@ const GRACE: Duration = Duration::from_secs(10);
 const PART: usize = 32;
 
 pub struct Watchers {
-    contact: Contact,
+    contact: RequestCoordinator,
     window: Window,
     places: Seats,
     halted: watch::Receiver<bool>,
@@ -76,7 +76,7 @@ pub struct Watchers {
 
 impl Watchers {
     pub fn new(
-        contact: Contact,
+        contact: RequestCoordinator,
         admission: &Admission,
         limits: &Limits,
         halted: watch::Receiver<bool>,
@@ -88,9 +88,9 @@ impl Watchers {
     /// Watches the exchange of a request that was admitted, and arrived so: a watcher's place takes that of the request.
     pub(super) fn watch(
         &self,
-        admitted: Admitted,
+        admitted: VerifiedRequest,
         source: Source,
-        arrival: Option<&Arrival>,
+        arrival: Option<&ArrivalPermit>,
     ) -> Result<BoxStream<'static, Result<Outcome, Status>>, Status> {
         let place = self.places.take(admitted.party, admitted.signer);
         let place = place.map_err(|full| error::overloaded(&full, RETRY))?;
@@ -143,21 +143,22 @@ impl Seats {
             Party::Certified(_) => None,
             Party::NamedBy(_) => Some(recipients.take((party, signer)).ok_or_else(|| {
                 format!(
-                    "this key watches {part} times at this node for mails of this sender, and that is the limit for one without a \
-                     certificate"
+                    "too many watches: this key has {part} open on this server for this sender's mails, the limit for \
+                     a recipient without a certificate"
                 )
             })?),
         };
         let place = places.take(party).ok_or_else(|| {
             if places.taken() >= *all {
-                return format!("{all} watch at this node, and that is its limit");
+                return format!("too many watches: this server has reached its limit of {all}");
             }
             match party {
                 Party::Certified(_) => {
-                    format!("this key watches {each} times at this node, and that is the limit for one key")
+                    format!("too many watches: this key has {each} open on this server, the limit for one key")
                 }
                 Party::NamedBy(_) => format!(
-                    "this sender's recipients without a certificate watch {each} times at this node, and that is their limit"
+                    "too many watches: this sender's recipients without a certificate have reached their limit of \
+                     {each} on this server"
                 ),
             }
         })?;
@@ -166,9 +167,9 @@ impl Seats {
 }
 
 /// A watcher's place, for as long as this lives, and no longer than a stream may last.
-pub(super) struct Seat(AbortHandle);
+pub(super) struct WatchPermit(AbortHandle);
 
-impl Seat {
+impl WatchPermit {
     /// After `longest` the place is free, and the connection cut: its stream may never be asked for anything again.
     pub(super) fn new(place: impl Send + 'static, connection: Arc<Connection>, longest: Duration) -> Self {
         let ending = tokio::spawn(async move {
@@ -180,7 +181,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for WatchPermit {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -192,7 +193,7 @@ struct Watching {
     verdict: BoxFuture<'static, Result<Decided, Status>>,
     /// Whether there was a verdict when it began.
     stands: bool,
-    contact: Contact,
+    contact: RequestCoordinator,
     signs: Interval,
     end: Instant,
     halted: watch::Receiver<bool>,
@@ -221,8 +222,8 @@ impl Watching {
 }
 
 async fn verdict(
-    contact: Contact,
-    admitted: Admitted,
+    contact: RequestCoordinator,
+    admitted: VerifiedRequest,
     window: Window,
     source: Source,
 ) -> Result<Decided, Status> {
@@ -234,14 +235,15 @@ async fn verdict(
     tokio::select! {
         decided = certified => decided,
         expired = expiry(&contact, &admitted, &window, source) => expired,
-        () = handed_over(&contact, &admitted) => Err(error::unavailable("the next epoch decides this exchange: ask again")),
+        () = handed_over(&contact, &admitted) => Err(error::unavailable("a reconfiguration has moved this exchange to \
+            the next epoch: retry")),
     }
 }
 
 /// Waits until the exchange is left to the next epoch, of whose verdict nothing would be heard here.
-async fn handed_over(contact: &Contact, admitted: &Admitted) {
+async fn handed_over(contact: &RequestCoordinator, admitted: &VerifiedRequest) {
     let tenure = contact.ledger.tenure();
-    tenure.reached(Stage::is_final).await;
+    tenure.reached(HandoverStage::is_final).await;
     if tenure.owner_of(admitted.nro.bytes()) == Owner::This {
         pending().await
     }
@@ -249,8 +251,8 @@ async fn handed_over(contact: &Contact, admitted: &Admitted) {
 
 /// Asks for Expired when it is due.
 async fn expiry(
-    contact: &Contact,
-    admitted: &Admitted,
+    contact: &RequestCoordinator,
+    admitted: &VerifiedRequest,
     window: &Window,
     source: Source,
 ) -> Result<Decided, Status> {
@@ -271,7 +273,7 @@ async fn expiry(
                     continue;
                 }
             };
-            let admitted = Admitted { now: clock::now(), nro: admitted.nro.clone(), ..*admitted };
+            let admitted = VerifiedRequest { now: clock::now(), nro: admitted.nro.clone(), ..*admitted };
             let demand = contact.demand(&admitted, Verdict::Expired, None)?;
             let decided = contact.decide(&admitted, &demand).await.inspect(move |_| permit.complete());
             match decided {
@@ -314,7 +316,8 @@ mod tests {
     async fn who_takes_nothing_has_a_place_for_no_longer_than_a_stream_may_last() {
         let (seats, connection) = (Seats::new(1, 1), Connection::new());
         let long = Duration::from_secs(30);
-        let seat = |longest| Seat::new(take(&seats, KEYS[0]).unwrap(), Arc::clone(&connection), longest);
+        let seat =
+            |longest| WatchPermit::new(take(&seats, KEYS[0]).unwrap(), Arc::clone(&connection), longest);
         // One that ends in time leaves its place, and the connection as it is.
         drop(seat(long));
         crate::testing::until("a free place", || take(&seats, KEYS[0]).is_ok()).await;
@@ -335,7 +338,7 @@ mod tests {
         assert!(full.contains("2 times") && full.contains("one key"), "{full}");
         let theirs = take(&seats, other).expect("a place that one party can't have");
         let full = take(&seats, third).unwrap_err();
-        assert!(full.contains("3 watch at this node"), "{full}");
+        assert!(full.contains("this server has reached its limit of 3"), "{full}");
         drop((mine, theirs));
         assert!(take(&seats, one).is_ok(), "a place is free again when its watcher has gone");
     }

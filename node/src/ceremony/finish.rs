@@ -1,10 +1,10 @@
-//! The end of a ceremony: what it made goes where a node of the cluster looks for it.
+//! Installs the results of a key ceremony where the server expects them.
 //!
 //! # Specification
 //!
-//! Share, transcript, trust file, in this order, each synced before the next; then what was kept is destroyed. As long as
-//! the transcript is not there, the ceremony is not over, and all of this is done again. A share that does not match the genesis
-//! is none. Where the configuration names a passphrase, the share is encrypted with it.
+//! The key share, transcript and trust file are written in this order, each synced before the next; then the ceremony's
+//! state file is destroyed. Until the transcript exists the ceremony is not over, and all of this is repeated. A share
+//! that does not match the genesis is discarded. If a passphrase is configured, the share is encrypted with it.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -15,8 +15,8 @@ use fairpost_proto::ceremony::{Kept, Transcript};
 use fairpost_proto::trust::Trust;
 use tracing::{info, warn};
 
-use super::machine::State;
-use super::{Error, Paths, kept};
+use super::state_machine::State;
+use super::{Error, Paths, state_file};
 use crate::config::Config;
 use crate::keys::{ShareFile, public_file, read_passphrase};
 use crate::store::Store;
@@ -45,11 +45,12 @@ pub fn finish(config: &Config, paths: &Paths, state: &State, kept: Option<&Kept>
                     ShareFile::encrypt(&config.share, view, &config.name, &passphrase)
                 });
                 if let Err(problem) = encrypted {
-                    warn!(%problem, "the share is not encrypted: `fairpostctl share close` does it");
+                    warn!(%problem, "the key share is not encrypted on disk: encrypt it with `fairpostctl \
+                        share close`");
                 }
             }
         }
-        None => warn!("the ceremony went on without this node: it has no share, and signs nothing"),
+        None => warn!("the key ceremony finished without this server: it has no key share and cannot sign"),
     }
     write(&paths.transcript, &state.transcript.to_bytes())?;
     complete(config, paths)?;
@@ -69,7 +70,7 @@ pub fn complete(config: &Config, paths: &Paths) -> Result<(), Error> {
         let (_, trust) = transcript.check()?;
         write(&config.trust, armor::encode(armor::TRUST, &trust.to_bytes()).as_bytes())?;
     }
-    kept::File::new(paths.kept.clone()).erase()
+    state_file::StateFile::new(paths.kept.clone()).erase()
 }
 
 /// Removes the log of a ceremony that is over; it must not be in use any more.
@@ -121,7 +122,7 @@ mod tests {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let (state, kept) = finished(&world);
         let (config, paths) = here(folder.path());
-        kept::File::new(paths.kept.clone()).put(&kept[0]).unwrap();
+        state_file::StateFile::new(paths.kept.clone()).put(&kept[0]).unwrap();
         let nowhere = || folder.path().join("nowhere").join("file");
         let there = || {
             let files = [&config.share, &paths.transcript, &config.trust, &paths.kept];
@@ -156,7 +157,7 @@ mod tests {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let (state, kept) = finished(&world);
         let (config, paths) = here(folder.path());
-        kept::File::new(paths.kept.clone()).put(&kept[1]).unwrap();
+        state_file::StateFile::new(paths.kept.clone()).put(&kept[1]).unwrap();
         finish(&config, &paths, &state, Some(&kept[1])).unwrap();
         assert!(paths.transcript.exists() && config.trust.exists());
         assert!(!config.share.exists() && !paths.kept.exists());

@@ -12,7 +12,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 use tracing::debug;
 
-use super::service::Others;
+use super::service::PeerLinks;
 use crate::members::calls::{Error, answered, connect, describe, timed, within};
 
 /// How long a call may take: an order waits for a majority's disks.
@@ -46,7 +46,7 @@ impl Peers {
             while let Some(part) = parts.message().await? {
                 bytes.extend(part.bytes);
                 if bytes.len() > Transcript::MAX_BYTES {
-                    return Err(Status::out_of_range("a transcript without end"));
+                    return Err(Status::out_of_range("the transcript exceeds the size limit"));
                 }
             }
             Ok(bytes)
@@ -66,7 +66,7 @@ impl Peers {
     }
 }
 
-impl Others for Peers {
+impl PeerLinks for Peers {
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>> {
         let client = self.client(member);
         Box::pin(async move {
@@ -82,7 +82,11 @@ impl Others for Peers {
             async move {
                 let request = timed(TIMEOUT, CeremonySuspectRequest { suspicions, message });
                 if let Err(status) = within(TIMEOUT, client.suspect(request)).await {
-                    debug!(index, status = describe(&status), "a member was not told of suspicions");
+                    debug!(
+                        index,
+                        status = describe(&status),
+                        "failed to send a member the complaints about the leader"
+                    );
                 }
             }
         });

@@ -1,4 +1,4 @@
-//! Ceremonies in memory, for this room's tests.
+//! In-memory key ceremonies for this module's tests.
 
 use fairpost_proto::approval::ApprovedProposal;
 use fairpost_proto::ceremony::{Action, Ceremony, Kept, Message, Transcript};
@@ -7,7 +7,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::proposal::Proposal;
 use rand::rngs::OsRng;
 
-use super::machine::State;
+use super::state_machine::State;
 use crate::testing::World;
 
 /// The ceremony of the world's members for a proposal of this name, before its first message.

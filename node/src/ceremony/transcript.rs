@@ -1,10 +1,12 @@
-//! The transcript as a stream, for those who may call.
+//! Streams the key ceremony's transcript to authorized callers.
 //!
 //! # Guarantees
 //!
-//! Who asks again and again and takes nothing has little of this node's memory: each has only so many calls under way, and a part is read
-//! when the one before it was taken (`a_part_is_read_when_it_is_taken_and_who_takes_none_has_few_calls`). As long as the ceremony goes on there is no
-//! file, and a call has the whole transcript in memory: so there are only so many of them in all. No member needs it then.
+//! A caller that sends many requests and reads nothing uses little memory: each caller has a concurrency limit, and a
+//! chunk is read only when the previous one was consumed
+//! (`a_part_is_read_when_it_is_taken_and_who_takes_none_has_few_calls`). While the ceremony runs there is no file, and
+//! each call holds the whole transcript in memory, so a total limit applies as well. No member needs the transcript
+//! then.
 
 use std::fs::File;
 use std::io::{self, Cursor, Read};
@@ -19,7 +21,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::task::spawn_blocking;
 use tonic::Status;
 
-use super::machine::Log;
+use super::state_machine::CeremonyMachine;
 use crate::members::error;
 
 /// A part of a transcript has so many bytes.
@@ -32,14 +34,14 @@ const IN_MEMORY: usize = 4;
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub(super) enum Source {
+pub(super) enum TranscriptSource {
     /// The ceremony goes on.
-    Log(Log),
+    Log(CeremonyMachine),
     /// It is over.
     File(PathBuf),
 }
 
-impl Source {
+impl TranscriptSource {
     fn open(self) -> io::Result<Box<dyn Read + Send>> {
         match self {
             Self::Log(log) => Ok(Box::new(Cursor::new(log.transcript()))),
@@ -48,16 +50,16 @@ impl Source {
     }
 }
 
-pub(super) struct Transcripts {
-    source: Source,
+pub(super) struct TranscriptStreams {
+    source: TranscriptSource,
     places: Arc<Places<KeyId>>,
 }
 
-impl Transcripts {
-    pub(super) fn new(source: Source) -> Self {
+impl TranscriptStreams {
+    pub(super) fn new(source: TranscriptSource) -> Self {
         let all = match source {
-            Source::Log(_) => IN_MEMORY,
-            Source::File(_) => usize::MAX,
+            TranscriptSource::Log(_) => IN_MEMORY,
+            TranscriptSource::File(_) => usize::MAX,
         };
         Self { source, places: Places::new(EACH, all) }
     }
@@ -67,14 +69,16 @@ impl Transcripts {
         &self,
         caller: KeyId,
     ) -> Result<BoxStream<'static, Result<TranscriptPart, Status>>, Status> {
-        let full = || error::overloaded("too many calls for the transcript are under way", RETRY);
+        let full =
+            || error::overloaded("too many concurrent requests for the key ceremony transcript", RETRY);
         let place = self.places.take(caller).ok_or_else(full)?;
         let source = self.source.clone();
         // The place is kept as long as the thread works, also when nobody waits any more.
         let opening = spawn_blocking(move || source.open().map(|source| Reading { source, _place: place }));
         let opened = opening.await.map_err(error::internal)?;
-        let reading =
-            opened.map_err(|error| Status::not_found(format!("this node has no transcript: {error}")))?;
+        let reading = opened.map_err(|error| {
+            Status::not_found(format!("this server has no key ceremony transcript: {error}"))
+        })?;
         Ok(reading.stream())
     }
 }
@@ -121,7 +125,7 @@ mod tests {
 
     /// What comes of a hundred calls of which nobody takes a part.
     async fn given(
-        transcripts: &Transcripts,
+        transcripts: &TranscriptStreams,
         caller: impl Fn(u8) -> KeyId,
     ) -> Vec<BoxStream<'static, Result<TranscriptPart, Status>>> {
         let mut given = Vec::new();
@@ -139,7 +143,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("transcript");
         std::fs::write(&path, vec![1; 3 * PART]).unwrap();
-        let transcripts = Transcripts::new(Source::File(path.clone()));
+        let transcripts = TranscriptStreams::new(TranscriptSource::File(path.clone()));
         let [rogue, other] = [1, 2].map(|key| KeyId::new([key; 32]));
         let mut held = given(&transcripts, |_| rogue).await;
         assert_eq!(held.len(), EACH);
@@ -159,8 +163,8 @@ mod tests {
     async fn while_the_ceremony_goes_on_few_have_its_transcript_in_memory() {
         let state = state(&World::new(), "ours");
         let proposal = state.ceremony.proposal();
-        let log = Log::new(proposal, ApprovedProposal::new(proposal.clone()));
-        let transcripts = Transcripts::new(Source::Log(log));
+        let log = CeremonyMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
+        let transcripts = TranscriptStreams::new(TranscriptSource::Log(log));
         let mut held = given(&transcripts, |call| KeyId::new([call; 32])).await;
         assert_eq!(held.len(), IN_MEMORY);
         let mut parts = held.remove(0);

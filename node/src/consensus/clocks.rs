@@ -1,26 +1,27 @@
-//! The members' clocks, and whether this node's own is fit to stamp entries.
+//! Tracks the members' clocks, and whether this server's clock is good enough to timestamp entries.
 //!
 //! # Specification
 //!
-//! Every message between members' Rafts carries its sender's clock. A member votes only for entries that it saw within the
-//! skew of the time that the leader stamped them with, and the ledger's time never goes back. So a leader whose clock is
-//! wrong would leave every exchange without a certificate, and one whose clock is ahead would drive the ledger's time so far
-//! that no later leader could do better until that time has come. Therefore:
+//! Every Raft message carries its sender's clock. A member votes only for entries that arrived within the allowed skew
+//! of their timestamp, and the ledger's time is monotonic. A leader with a wrong clock would therefore get no quorum
+//! certificates, and one whose clock is ahead would push the ledger's time so far that later leaders are blocked too.
+//! Therefore:
 //!
-//! - A leader that knows so many clocks to differ from its own by more than the skew that fewer than `q` members would
-//!   witness its entry stamps none, and sends no sign of life, so that another is elected (`Clocks::unfit`).
-//! - So does one whose log has an entry, not yet applied, that lies further ahead of its clock than the skew; nor does it stand for election.
+//! - If a leader's clock differs from so many others that fewer than `q` members would vote for its entries, it stops
+//!   proposing and sending heartbeats, so that another is elected (`Clocks::unfit`).
+//! - The same applies if its log has an unapplied entry that is more than the skew ahead of its clock. It then does not
+//!   run for election either.
 //! - A member grants no vote to a candidate whose clock differs by more than the skew (`Clocks::check_candidate`).
-//! - A member does not store an entry that is stamped further ahead of its clock than the skew (`Clocks::latest`,
-//!   [`guard::check_times`](super::guard)): whatever a leader says, the ledger's time never runs further ahead
-//!   than a majority's clocks and the skew.
+//! - A member does not store an entry whose timestamp is more than the skew ahead of its clock (`Clocks::latest`,
+//!   [`guard::check_times`](super::guard)). So the ledger's time never exceeds a majority's clocks plus the skew.
 //!
-//! What was heard of a clock is kept with the moment on this machine's steady clock, so that a jump of the own clock shows
-//! at once, and not only with the next message.
+//! Each clock reading is stored with the local monotonic time, so that a jump of the local clock is noticed
+//! immediately.
 //!
 //! # Relies on
 //!
-//! Fewer members than `n − q + 1` have wrong clocks or lie about them: else nobody could be certified anyway.
+//! Fewer than `n − q + 1` members have wrong clocks or lie about them. Otherwise no quorum certificate could form
+//! anyway.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ const LASTING: Duration = Duration::from_secs(2);
 
 /// How far clocks may differ, and how many must agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Agreement {
+pub struct SkewPolicy {
     /// How many members there are.
     pub members: usize,
     /// How many of them must witness an entry.
@@ -49,17 +50,17 @@ pub struct Agreement {
     pub skew: Span,
 }
 
-impl Agreement {
+impl SkewPolicy {
     /// Any clock will do.
     pub const NONE: Self = Self { members: 1, quorum: 0, skew: Span::from_millis(u64::MAX) };
 }
 
 /// Why this node must not lead just now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unfit {
+pub enum UnfitToLead {
     #[error(
-        "this node's clock shows {now}, and {} more than {skew} away, so that fewer than {quorum} of {members} would witness an entry; \
-         set the clock right (NTP)",
+        "this server's clock shows {now}, and {} more than {skew} away, so fewer than {quorum} of {members} members \
+         would vote for its entries; synchronize the clock (NTP)",
         listed(away)
     )]
     Clock {
@@ -71,15 +72,20 @@ pub enum Unfit {
         members: usize,
     },
     #[error(
-        "this node's clock shows {now}, and its log has an entry of {last}, more than {skew} ahead, that no majority took; another leader will replace it"
+        "this server's clock shows {now}, but its log has an uncommitted entry dated {last}, more than {skew} ahead; \
+         another leader will replace it"
     )]
     Log { now: Timestamp, last: Timestamp, skew: Span },
-    #[error("this node was told to leave the lead to others")]
+    #[error("this server was told to step down as leader")]
     Resting,
-    #[error("more than f members suspect this node as leader, and follow it no more in this term")]
+    #[error(
+        "more than f members (the number of tolerated faults) suspect this leader, and no longer follow it in \
+        this term"
+    )]
     Suspected,
     #[error(
-        "this node was rolled back, and may have forgotten what it confirmed; another leader will replace it"
+        "this server's data was rolled back, so it may have lost entries that it acknowledged; another leader will \
+         replace it"
     )]
     SetBack,
 }
@@ -103,12 +109,12 @@ struct Heard {
 #[derive(Clone)]
 pub struct Clocks {
     clock: Clock,
-    agreement: Agreement,
+    agreement: SkewPolicy,
     heard: Arc<Mutex<BTreeMap<u64, Heard>>>,
 }
 
 impl Clocks {
-    pub(super) fn new(clock: Clock, agreement: Agreement) -> Self {
+    pub(super) fn new(clock: Clock, agreement: SkewPolicy) -> Self {
         Self { clock, agreement, heard: Arc::default() }
     }
 
@@ -157,27 +163,27 @@ impl Clocks {
 
     /// Whether the log ends with what is stamped too far ahead of this node's clock: `last` is the latest time of its entries that are not
     /// applied yet.
-    pub(super) fn check_tail(&self, last: Option<Timestamp>) -> Option<Unfit> {
+    pub(super) fn check_tail(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
         let (now, skew) = (self.now(), self.agreement.skew);
         let last = last.filter(|last| *last > now.plus(skew))?;
-        Some(Unfit::Log { now, last, skew })
+        Some(UnfitToLead::Log { now, last, skew })
     }
 
     /// Whether this node's clock is fit to stamp entries. `last` is the latest time of the entries in
     /// its log that are not applied yet.
-    pub(super) fn unfit(&self, last: Option<Timestamp>) -> Option<Unfit> {
+    pub(super) fn unfit(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
         if let Some(unfit) = self.check_tail(last) {
             return Some(unfit);
         }
-        let Agreement { members, quorum, skew } = self.agreement;
+        let SkewPolicy { members, quorum, skew } = self.agreement;
         let away = self.contradicted()?;
-        Some(Unfit::Clock { now: self.now(), away, skew, quorum, members })
+        Some(UnfitToLead::Clock { now: self.now(), away, skew, quorum, members })
     }
 
     /// The members whose clocks are too far from this node's, and how far ahead of it in milliseconds, if they are so many that this node's is
     /// the wrong one: more than may be compromised, and too many for a quorum with it.
     pub(super) fn contradicted(&self) -> Option<Vec<(u64, i64)>> {
-        let Agreement { members, quorum, skew } = self.agreement;
+        let SkewPolicy { members, quorum, skew } = self.agreement;
         let (now, at) = (self.now(), Instant::now());
         let heard = self.heard.lock();
         let ahead = heard.iter().filter_map(|(member, heard)| Some((*member, heard.ahead(now, at)?)));
@@ -228,7 +234,7 @@ mod tests {
         let now = Arc::new(AtomicU64::new(START));
         let clock = Arc::clone(&now);
         let clock = Arc::new(move || Timestamp::from_millis(clock.load(Ordering::SeqCst)).unwrap());
-        (now, Clocks::new(clock, Agreement { members: 4, quorum: 3, skew: SKEW }))
+        (now, Clocks::new(clock, SkewPolicy { members: 4, quorum: 3, skew: SKEW }))
     }
 
     fn at(millis: u64) -> Timestamp {
@@ -268,7 +274,7 @@ mod tests {
             let (_, clocks) = clocks();
             clocks.heard(1, at(wrong), asked());
             clocks.heard(2, at(wrong), asked());
-            assert!(matches!(clocks.unfit(None), Some(Unfit::Clock { away, .. }) if away.len() == 2));
+            assert!(matches!(clocks.unfit(None), Some(UnfitToLead::Clock { away, .. }) if away.len() == 2));
         }
     }
 
@@ -302,7 +308,7 @@ mod tests {
     fn a_log_that_ends_in_the_future_is_not_led_from() {
         let (_, clocks) = clocks();
         assert_eq!(clocks.unfit(Some(at(START + 10_000))), None);
-        assert!(matches!(clocks.unfit(Some(at(START + 10_001))), Some(Unfit::Log { .. })));
+        assert!(matches!(clocks.unfit(Some(at(START + 10_001))), Some(UnfitToLead::Log { .. })));
     }
 
     #[test]

@@ -1,32 +1,33 @@
-//! When this node calls an election, and whom it votes for.
+//! When this server starts an election, and whom it votes for.
 //!
 //! # Specification
 //!
-//! openraft's followers wait for the leader's lease and then for an election's time, and call then, whether anybody would vote for them or
-//! not. A member whose clock, disk or link is bad would end one term after the other so. Therefore openraft's own timer is off, and this
-//! one is in its place:
+//! openraft's followers start an election after the leader's lease and the election timeout, whether or not anybody
+//! would vote for them. A member with a bad clock, disk or link would disrupt term after term. So openraft's timer is
+//! disabled and replaced by this one:
 //!
-//! - A member that has heard no leader for a time between the shortest and the longest of an election, drawn anew each time, asks the others
-//!   whether they would vote for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). That changes nothing, here or there.
-//! - It calls an election if a majority would, and has not heard a leader meanwhile. Else it asks again, ever more seldom.
-//! - A member would if it would take the candidate's call by all rules of the [`guard`], has heard no leader within its lease, which is the
-//!   shortest time of an election, and has no entry that the candidate lacks.
-//! - It calls in a term that is news to all that have answered. Others may have called in vain meanwhile, and have no vote left in their terms: with a
-//!   member that lies and says nothing, the one that has the last entry may need all of them.
-//! - Whoever asks so, and whoever is asked, shows its clock. So a member whose clock is wrong hears it from all others
+//! - A member that has not heard a leader within a randomized election timeout asks the others whether they would vote
+//!   for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). This changes no state.
+//! - It starts an election if a majority agrees and it still has not heard a leader. Otherwise it retries with backoff.
+//! - A member agrees if the request passes the [`guard`], it has heard no leader within the lease (the minimum election
+//!   timeout), and it has no entry that the candidate lacks.
+//! - The candidate picks a term higher than those of all respondents. They may have spent their votes in failed
+//!   elections, and if a Byzantine member stays silent, the only member with the last entry may need all of them.
+//! - Pre-vote requests and responses carry clock readings, so a member with a wrong clock learns of it from all others
 //!   ([`clocks`](super::clocks)).
-//! - A member of an earlier version does not know the question, and counts as one that would: then its answer to the call decides.
+//! - A member whose version has no PreVote counts as agreeing; its real vote then decides.
 //!
-//! On slow hosts these times [back off](super::backoff), unless more than `f` members oppose the leader. A member that
-//! was paused when its timeout ended waits once more: the leader's messages may be in its socket.
+//! On slow hosts these timeouts [back off](super::backoff), unless more than `f` members oppose the leader. A member
+//! that was paused when its timeout expired waits once more, because the leader's messages may be in its socket.
 //!
-//! A leader whose Raft waits for its disk sends no heartbeat. For as long as an election may take, it is heard all the same.
+//! A leader whose Raft is blocked on disk I/O sends no heartbeats itself. They are sent on its behalf for up to one
+//! election timeout.
 //!
 //! # Guarantees
 //!
-//! - One member that hears no leader, or takes nothing from it, brings about no election as long as the others hear it (test
+//! - A single member that cannot hear the leader, or rejects it, causes no election while the others hear it (test
 //!   `who_hears_no_leader_ends_no_term`).
-//! - Questions are no more than calls for whoever lies: what a call takes is checked when it comes.
+//! - A Byzantine member gains nothing from PreVote: the real vote request is checked in full.
 
 use std::time::Duration;
 
@@ -41,25 +42,25 @@ use tracing::{debug, info};
 use super::backoff::MAX_FACTOR;
 use super::guard;
 use super::handle::{Handle, Refusal};
-use super::message::{self, Elect, Elected, Front};
+use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
 use super::network::Network;
-use super::step_down::Tail;
+use super::step_down::UnappliedTail;
 use super::transport::Transport;
 use super::types::{LogId, Vote};
-use super::{clocks, metrics, transfer};
-use crate::host::beat;
+use super::{clocks, leader_transfer, metrics};
+use crate::host::ticker;
 
 /// How many terms this node catches up with before it calls. Who lies could tell it of any.
 const MOST_BEHIND: u64 = 8;
 
 /// Whom this node follows, or has voted for, and when it last heard of that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Followed {
+pub(super) struct LastLeaderContact {
     pub(super) vote: Vote,
     heard: Option<Instant>,
 }
 
-impl Followed {
+impl LastLeaderContact {
     /// Whether a leader was heard within its lease, or somebody was voted for just now.
     fn is_fresh(&self, lease: Duration, heartbeat: Duration) -> bool {
         let fresh = if self.vote.committed { lease } else { heartbeat };
@@ -74,25 +75,25 @@ impl Handle {
     ///
     /// If the message is refused, this node is [`recovering`](Self::recovering) or was set back, or Raft has stopped.
     pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
-        let (front, request) = Front::split(request)?;
-        let request: Elect = message::decode(request)?;
+        let (front, request) = MessageHeader::split(request)?;
+        let request: ElectionRequest = message::decode(request)?;
         guard::check_vote(from, &request)?;
-        let (grants, transfer) = transfer::parted(&front.shown);
+        let (grants, transfer) = leader_transfer::parted(&front.shown);
         let (held, is_named) = self.admit(from, &request, front.time, &transfer).await?;
-        if !is_named && self.leads_firmly() {
+        if !is_named && self.has_leader_lease() {
             // As a follower answers within the lease.
-            let refused = Elected { vote: held, vote_granted: false, last_log_id: None };
+            let refused = ElectionResponse { vote: held, vote_granted: false, last_log_id: None };
             return self.answer(&refused, Bytes::new());
         }
         let term = request.vote.leader_id.term;
         // openraft takes the greater number of two in one term for the later candidate.
         let later = request.vote.leader_id > held.leader_id;
         // What an honest member found due is due here as well: else voters whose turns differ would never elect together.
-        if later && !self.inner().grants.bear_out(from, term, &grants) {
+        if later && !self.inner().grants.has_honest_grant(from, term, &grants) {
             self.inner().doubts.check_turn(from)?;
         }
         if is_named {
-            self.let_go(&held, request.vote).await?;
+            self.release_leader(&held, request.vote).await?;
         }
         let answer = Box::pin(self.raft().vote(request)).await;
         let answer = answer.map_err(|error| Refusal::Fatal(error.to_string()))?;
@@ -110,14 +111,14 @@ impl Handle {
     ///
     /// If the message is none that a candidate sends, or Raft has stopped.
     pub async fn pre_vote(&self, from: u64, request: Bytes) -> Result<Bytes, Refusal> {
-        let (front, request) = Front::split(request)?;
-        let request: Elect = message::decode(request)?;
+        let (front, request) = MessageHeader::split(request)?;
+        let request: ElectionRequest = message::decode(request)?;
         guard::check_vote(from, &request)?;
         let admitted = match self.admit(from, &request, front.time, &Bytes::new()).await {
             Err(Refusal::Fatal(problem)) => return Err(Refusal::Fatal(problem)),
             Err(refusal) => {
                 // Whoever asks is told no, and what this node's clock shows.
-                debug!(from, %refusal, "this node would not vote for a member");
+                debug!(from, %refusal, "rejected a member's pre-vote request");
                 false
             }
             Ok(_) => true,
@@ -126,10 +127,10 @@ impl Handle {
         let (lease, heartbeat) =
             (self.options().lease() * self.backoff(followed.vote), self.options().heartbeat);
         let would = admitted
-            && !self.leads_firmly()
+            && !self.has_leader_lease()
             && !followed.is_fresh(lease, heartbeat)
             && request.last_log_id >= self.last_log_id();
-        let answer = Elected { vote: followed.vote, vote_granted: would, last_log_id: None };
+        let answer = ElectionResponse { vote: followed.vote, vote_granted: would, last_log_id: None };
         self.answer(&answer, Bytes::new())
     }
 
@@ -138,7 +139,7 @@ impl Handle {
     async fn admit(
         &self,
         from: u64,
-        request: &Elect,
+        request: &ElectionRequest,
         theirs: Timestamp,
         transfer: &Bytes,
     ) -> Result<(Vote, bool), Refusal> {
@@ -149,7 +150,7 @@ impl Handle {
         if let Some(reason) = self.recovering() {
             return Err(Refusal::Recovering(reason));
         }
-        if self.log().is_set_back() {
+        if self.log().is_rolled_back() {
             return Err(Refusal::SetBack);
         }
         inner.clocks.check_candidate(theirs)?;
@@ -178,10 +179,11 @@ impl Handle {
         self.inner().backoff.lock().factor(std::time::Instant::now())
     }
 
-    pub(super) async fn followed_since(&self) -> Result<Followed, Refusal> {
-        let asked = self
-            .raft()
-            .with_raft_state(|state| Followed { vote: *state.vote_ref(), heard: state.vote_last_modified() });
+    pub(super) async fn followed_since(&self) -> Result<LastLeaderContact, Refusal> {
+        let asked = self.raft().with_raft_state(|state| LastLeaderContact {
+            vote: *state.vote_ref(),
+            heard: state.vote_last_modified(),
+        });
         Box::pin(asked).await.map_err(|error| Refusal::Fatal(error.to_string()))
     }
 
@@ -191,10 +193,10 @@ impl Handle {
     }
 
     /// Why this node may not stand for election just now, if it may not.
-    pub(super) fn bars_from_lead(&self, tail: &mut Tail) -> Option<String> {
+    pub(super) fn bars_from_lead(&self, tail: &mut UnappliedTail) -> Option<String> {
         let inner = self.inner();
         if self.is_resting() {
-            return Some("it was told to leave the lead to others, or stops".into());
+            return Some("it was told to step down, or is shutting down".into());
         }
         let clock = || inner.clocks.check_tail(tail.latest(self)).map(|unfit| unfit.to_string());
         let doubted =
@@ -215,7 +217,7 @@ pub(super) async fn run<T: Transport>(handle: Handle, network: Network<T>) {
 }
 
 async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
-    let mut tail = Tail::default();
+    let mut tail = UnappliedTail::default();
     // When this node asked last, and how often in vain.
     let (mut asked, mut vain) = (Instant::now(), 0_u32);
     let mut has_called = false;
@@ -234,19 +236,19 @@ async fn call_when_due<T: Transport>(handle: Handle, network: Network<T>) {
             continue;
         }
         let vote = Vote::new(before.vote.leader_id.term.saturating_add(1), handle.id());
-        let request = Elect { vote, last_log_id: handle.last_log_id() };
+        let request = ElectionRequest { vote, last_log_id: handle.last_log_id() };
         let Some(told) = would_elect(&handle, &network, &request, vain).await else {
             vain = vain.saturating_add(1);
             handle.miss_leader();
             metrics::would_not_elect();
-            debug!(vain, "no leader is heard, and too few would vote for this node");
+            debug!(vain, "no heartbeat from a leader, and too few pre-votes to start an election");
             continue;
         };
         vain = 0;
         // Of a leader that was heard meanwhile, Raft knows.
         if handle.followed_since().await.is_ok_and(|now| now == before) {
             let behind = told.saturating_sub(before.vote.leader_id.term).min(MOST_BEHIND);
-            info!(term = vote.leader_id.term + behind, "no leader is heard: this node calls an election");
+            info!(term = vote.leader_id.term + behind, "no heartbeat from a leader: starting an election");
             has_called = true;
             // Raft goes on by one term at a time.
             for _ in 0..=behind {
@@ -265,7 +267,7 @@ async fn silence<T: Transport>(
     network: &Network<T>,
     asked: Instant,
     vain: u32,
-) -> Option<Followed> {
+) -> Option<LastLeaderContact> {
     let options = handle.options();
     let alone = handle.inner().grants.others(handle.id()).is_empty();
     let drawn = rand::thread_rng().gen_range(options.election_min..=options.election_max);
@@ -308,7 +310,7 @@ async fn silence<T: Transport>(
 async fn would_elect<T: Transport>(
     handle: &Handle,
     network: &Network<T>,
-    request: &Elect,
+    request: &ElectionRequest,
     vain: u32,
 ) -> Option<u64> {
     let grants = &handle.inner().grants;
@@ -337,7 +339,7 @@ async fn would_elect<T: Transport>(
 async fn ask_clocks<T: Transport>(handle: &Handle, network: &Network<T>, now: Vote) {
     let vote = Vote::new(now.leader_id.term, handle.id());
     // With the last entry it would be refused if the leader has a higher id: that entry is later than this vote.
-    let request = Elect { vote, last_log_id: None };
+    let request = ElectionRequest { vote, last_log_id: None };
     let asked = handle.inner().grants.others(handle.id()).into_iter().map(|(id, member)| {
         let connection = network.connection(id, &member);
         let request = &request;
@@ -352,12 +354,12 @@ async fn ask_clocks<T: Transport>(handle: &Handle, network: &Network<T>, now: Vo
 /// an election may take.
 async fn keep_heard<T: Transport>(handle: &Handle, network: &Network<T>, vote: Vote) {
     let heartbeat = handle.options().heartbeat;
-    sleep_until(beat::next(heartbeat)).await;
+    sleep_until(ticker::next(heartbeat)).await;
     let mut answer = std::pin::pin!(handle.followed_since());
     if timeout(heartbeat, &mut answer).await.is_ok() {
         return;
     }
-    debug!("Raft waits for its disk: its heartbeats are sent without it");
+    debug!("Raft is blocked on disk I/O: sending heartbeats on its behalf");
     let beats = async {
         loop {
             for (id, member) in handle.inner().grants.others(handle.id()) {

@@ -1,14 +1,14 @@
-//! Finding a leader that stamped two entries for one term and sequence.
+//! Detects equivocation: a leader that signed two entries for the same term and sequence number.
 //!
-//! Raft tells entries apart by term and index alone: of two for one place it keeps the one that came first, and passes over the
-//! other in silence. The heads are signed, and two of them convict their author; so an entry that comes for a place that is
-//! taken is compared with the one that is there; and every entry with those that were cut off from this node's log.
+//! Raft identifies entries by term and index only, and silently ignores a second entry for the same position. But entry
+//! headers are signed, so two of them prove misconduct. An entry for an occupied position is therefore compared with
+//! the stored one, and every entry is compared with those truncated from this server's log.
 //!
 //! # Guarantees
 //!
-//! What is given are two different heads of one signer for one term and sequence; whether the signatures hold is for
-//! whoever hears of it to check (`only_two_heads_of_one_signer_for_one_place_are_told`). In the usual case, of entries behind the end
-//! of the log, nothing is read.
+//! Only two different headers with the same signer, term and sequence number are reported; the receiver must verify the
+//! signatures (`only_two_heads_of_one_signer_for_one_place_are_told`). In the common case of appending to the log,
+//! nothing is read.
 
 use std::sync::Arc;
 
@@ -20,12 +20,12 @@ use super::log_store::{Error, LogStore, contradict};
 use super::types::Entry;
 
 /// Hears of two entries for one term and sequence.
-pub type Told = Arc<dyn Fn([Signed<Head>; 2]) + Send + Sync>;
+pub type EquivocationCallback = Arc<dyn Fn([Signed<Head>; 2]) + Send + Sync>;
 
 /// The first of these entries of which the log has another by the same leader, with that one.
 pub(super) fn find(log: &LogStore, entries: &[Entry]) -> Result<Option<[Signed<Head>; 2]>, Error> {
     for entry in entries {
-        if let Some(both) = log.severed(entry) {
+        if let Some(both) = log.truncated_headers(entry) {
             return Ok(Some(both));
         }
         let Some(held) = log.held(entry.log_id.index)? else { continue };
@@ -54,8 +54,8 @@ mod tests {
     use openraft::CommittedLeaderId;
     use openraft::storage::RaftLogStorageExt as _;
 
-    use super::super::extent::Keep;
-    use super::super::tests::double::{fixed_clock, open};
+    use super::super::log_size::LogRetention;
+    use super::super::tests::mocks::{fixed_clock, open};
     use super::super::types::{LogId, Proposal};
     use super::*;
     use crate::ledger::State;
@@ -76,7 +76,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let db = open(&folder.path().join("log"), LogStore::COLUMNS).await;
         let (writer, _) = Writer::start(db.clone(), Store::Log, |_| {}).unwrap();
-        let mut log = LogStore::open(db, writer, fixed_clock(1), Keep::default()).unwrap();
+        let mut log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
         let blank = Entry { payload: EntryPayload::Blank, ..at(0, vec![]) };
         log.blocking_append([blank.clone(), at(1, entry(0, 10)), at(2, vec![7])]).await.unwrap();
 

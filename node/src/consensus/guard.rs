@@ -1,55 +1,54 @@
-//! What is checked of a message before openraft sees it.
+//! Filters out Byzantine Raft messages before openraft sees them.
 //!
 //! # Specification
 //!
-//! openraft believes its peers. So a message from a peer is refused here unless
+//! openraft trusts its peers. So a peer's message is rejected here unless
 //!
-//! - the member that really sent it is the node that its vote names: nobody speaks for another;
-//! - a leader's message comes with a vote that says it is elected, a candidate's with one that says it is not;
-//! - its entries follow the entry that they say they follow, one by one, and none is of a later term than the
-//!   leader's own: a log has no hole and never runs ahead of its leader;
-//! - a snapshot does not go beyond its leader's term either;
-//! - no term and no index is beyond [`MAX_NUMBER`]: openraft counts on from what it is told, and would overflow;
-//! - a leader's message shows the grants of a majority for its term, and names no members but the view's
-//!   (`grants`);
-//! - no entry is stamped further ahead of this node's clock than the skew, and no candidate's clock is further away
-//!   from it ([`clocks`](super::clocks));
-//! - each entry of the ledger's is signed by the leader in whose term it stands (`grants`): nobody puts one down to another.
+//! - its authenticated sender is the node named in its vote;
+//! - a leader's vote is marked as elected, and a candidate's is not;
+//! - its entries are consecutive, follow the stated previous entry, and have no term above the leader's;
+//! - a snapshot has no term above the leader's either;
+//! - no term or index exceeds [`MAX_NUMBER`], because openraft would overflow when incrementing it;
+//! - a leader presents a majority's grants for its term, and no membership but the view's (`vote_grants`);
+//! - no entry's timestamp is more than the skew ahead of the local clock, and a candidate's clock is within the skew
+//!   ([`clocks`](super::clocks));
+//! - each ledger entry is signed by the leader of its term (`vote_grants`), so nobody can frame another leader.
 //!
-//! These rules need nothing but the message. Others need what this node knows:
+//! These rules need only the message. Others need local state:
 //!
-//! - a candidate's term is at most [`AHEAD`] beyond this node's own, and so is one that an answer names: nobody uses up
-//!   all terms;
-//! - an answer claims no entry but one of those that were sent, and no other before the first of the log: openraft counts on
-//!   from what it claims, and would overflow;
-//! - who lacks an entry that it had confirmed is not counted on any more (`confirmed`);
-//! - an answer that names a later term is believed if others bear it out, and one member alone ever more seldom; nor may a
-//!   member call elections one after the other (`pace`);
-//! - a leader that `f + 1` members suspect is not followed in that term, and gets no vote for a while; a member that is convicted
-//!   is never followed (`suspicion`);
-//! - who leads, and has heard from a majority within its lease, is not voted away: openraft has only followers keep to the
-//!   lease, so that one call would depose any leader (test `a_call_deposes_no_leader`);
-//! - within the leader's lease nobody gets a vote but the successor that this leader has named (`transfer`);
-//! - nothing in the message contradicts the order of what is committed here: what stands before it is of no later
-//!   leader, and what stands behind it of no earlier one. openraft takes a commitment of a later term for a later one
-//!   whatever its index, and panics when it applies from there (test `a_false_leader_does_not_stop_raft`). What is
-//!   committed is read just before openraft gets the message, and no other message and no snapshot comes in between
-//!   (test `what_comes_before_a_snapshot_is_installed_is_compared_with_it`). Only what a node commits as leader could.
+//! - the term in a vote request or a response is at most [`AHEAD`] above this server's, so terms cannot be exhausted;
+//! - a response acknowledges only entries that were sent, and reports no conflict before the first entry, because
+//!   openraft would overflow;
+//! - a follower that has lost an acknowledged entry is no longer counted (`follower_acks`);
+//! - a higher term in a response is accepted if other members confirm it, and from a single member only with
+//!   exponential backoff; elections by one member are rate-limited too (`election_limits`);
+//! - a leader that `f + 1` members suspect is not followed in that term, and gets no vote for a while; a member proven
+//!   to be Byzantine is never followed (`suspicion`);
+//! - a leader that has heard from a majority within its lease rejects vote requests. openraft applies the lease to
+//!   followers only, so one request would depose any leader (test `a_call_deposes_no_leader`);
+//! - during the leader's lease only the successor that it has named gets a vote (`leader_transfer`);
+//! - the message is consistent with the committed log: earlier positions have no later leader, and later positions no
+//!   earlier one. openraft treats a commit from a later term as later whatever its index, and panics when applying from
+//!   there (test `a_false_leader_does_not_stop_raft`). The commit position is read just before openraft gets the
+//!   message, with no other message or snapshot in between (test
+//!   `what_comes_before_a_snapshot_is_installed_is_compared_with_it`). Only this server's own commits as leader can
+//!   intervene.
 //!
-//! Whoever breaks a rule as leader, which no honest leader does, is suspected (`doubts`).
+//! A leader that breaks a rule which no honest leader breaks is suspected (`failure_detector`).
 //!
-//! Not here, but in the ledger: whether sequences are consecutive. Two honest leaders may stamp one sequence, and what
-//! an entry follows is known only when all before it are applied. An entry that breaks this gets into the log, and changes nothing.
+//! Whether sequence numbers are consecutive is checked by the ledger, not here. Two honest leaders may use the same
+//! number, and an entry's predecessor is known only when all earlier entries are applied. An entry that breaks this
+//! rule is stored but has no effect.
 //!
 //! # Relies on
 //!
-//! `from` is who the connection proved the sender to be.
+//! `from` is the sender that the connection authenticated.
 
 use fairpost_proto::entry;
 use fairpost_proto::ids::{Span, Timestamp};
 use openraft::EntryPayload;
 
-use super::message::{Append, Appended, Elect, Elected, Install};
+use super::message::{AppendRequest, AppendResponse, ElectionRequest, ElectionResponse, InstallRequest};
 use super::types::{LogId, Vote};
 
 /// The greatest term and index that is taken. No cluster gets there by counting.
@@ -62,17 +61,17 @@ pub const AHEAD: u64 = 1 << 20;
 /// The rule that a message breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    #[error("the message of node {found} speaks for node {expected}")]
+    #[error("node {found} sent a message in the name of node {expected}")]
     NotTheSender { expected: u64, found: u64 },
-    #[error("node {found} sends as leader of term {term}, but its vote does not say that it is elected")]
+    #[error("node {found} acts as leader of term {term}, but its Raft vote is not marked as elected")]
     NotElected { term: u64, found: u64 },
-    #[error("node {found} asks for votes in term {term} with a vote that says it is elected")]
+    #[error("node {found} requests votes in term {term}, but its Raft vote is already marked as elected")]
     AlreadyElected { term: u64, found: u64 },
     #[error("{what} is {found}, at most {MAX_NUMBER} expected")]
     TooGreat { what: &'static str, found: u64 },
     #[error("the term is {found}, and at most {latest} expected")]
     FarAhead { latest: u64, found: u64 },
-    #[error("node {found} is no member of this view")]
+    #[error("node {found} is not a member of the current configuration")]
     NoMember { found: u64 },
     /// A grant is none, or for another election.
     #[error("{0}")]
@@ -80,42 +79,48 @@ pub enum Violation {
     /// A leader's word who is to lead next is none, or for another election.
     #[error("{0}")]
     Transfer(String),
-    #[error("node {node} shows {found} grants for term {term}, and leads with {expected}")]
+    #[error("node {node} presents {found} signed vote grants for term {term}, but a leader needs {expected}")]
     NotGranted { term: u64, node: u64, expected: usize, found: usize },
-    #[error("the members are {found}, and not the view's")]
+    #[error("the membership {found} differs from the cluster's signed configuration")]
     Members { found: String },
-    #[error("entry {found} is said to be stored, and is none of those that were sent, up to {sent}")]
+    #[error("the follower acknowledged entry {found}, which was not among those sent (up to {sent})")]
     NotSent { sent: String, found: String },
-    #[error("node {node} had confirmed entry {index}, and lacks it")]
+    #[error("node {node} has lost entry {index}, which it had acknowledged")]
     Forgotten { node: u64, index: u64 },
-    #[error("another entry is said to stand before the first")]
+    #[error("the follower reports a conflict before the first log entry")]
     BeforeFirst,
     #[error("entry {expected} expected, {found} found")]
     NotConsecutive { expected: u64, found: u64 },
-    #[error("entry {found} contradicts entry {committed}, up to which everything is committed here")]
+    #[error("entry {found} conflicts with the log that is committed here up to entry {committed}")]
     Rewrites { committed: String, found: String },
-    #[error("entry {index} is of {found}, after {last}, from a leader of {leader}")]
+    #[error(
+        "entry {index} is out of term order: it is from {found}, follows {last}, and its leader is at {leader}"
+    )]
     WrongTerm { index: u64, found: String, last: String, leader: String },
-    #[error("node {node} is not followed in term {term}: {found} members suspect it, or did")]
+    #[error(
+        "node {node} is rejected as leader of term {term}: {found} members have suspected it of being faulty"
+    )]
     Suspected { node: u64, term: u64, found: usize },
-    #[error("node {node} did nothing as leader, and gets no vote for {left_millis} ms")]
+    #[error("node {node} made no progress as leader, and gets no vote for {left_millis} ms")]
     Dropped { node: u64, left_millis: u128 },
-    #[error("node {node} is convicted of misconduct, and must not lead")]
+    #[error("node {node} is proven to be Byzantine, and must not be leader")]
     Convicted { node: u64 },
-    #[error("node {node} calls elections too often, and gets no vote for {left_millis} ms")]
+    #[error("node {node} starts elections too often, and gets no vote for {left_millis} ms")]
     TooSoon { node: u64, left_millis: u128 },
-    #[error("node {node} names term {term}, and is not believed alone")]
+    #[error("ignoring term {term} from node {node}: too few members confirm it")]
     Claimed { term: u64, node: u64 },
-    #[error("the later term named is {found}, after {sent}")]
+    #[error("the response reports {found} as a higher term, but the request had {sent}")]
     NotLater { sent: String, found: String },
     #[error(
-        "entry {index} is stamped {found}, and by this node's clock and the skew it may be {latest} at most; which clock is wrong?"
+        "entry {index} has the timestamp {found}, but this server's clock plus the allowed skew is only {latest}; \
+         check both clocks (NTP)"
     )]
     Ahead { index: u64, latest: Timestamp, found: Timestamp },
-    #[error("entry {index} stands in a term of node {leader}, which did not sign it")]
+    #[error("entry {index} is not signed by node {leader}, the leader of its term")]
     NotSigned { index: u64, leader: u64 },
     #[error(
-        "the candidate's clock shows {theirs} and this node's {ours}, more than {skew} apart; which clock is wrong?"
+        "the candidate's clock shows {theirs} and this server's {ours}, more than {skew} apart; check both clocks \
+         (NTP)"
     )]
     Clock { ours: Timestamp, theirs: Timestamp, skew: Span },
 }
@@ -127,15 +132,15 @@ pub(super) fn check_ahead(own: u64, found: u64) -> Result<(), Violation> {
 }
 
 /// Checks what a follower says to these entries.
-pub(super) fn check_appended(request: &Append, answer: &Appended) -> Result<(), Violation> {
+pub(super) fn check_appended(request: &AppendRequest, answer: &AppendResponse) -> Result<(), Violation> {
     match answer {
-        Appended::HigherVote(vote) => {
+        AppendResponse::HigherVote(vote) => {
             check_ahead(request.vote.leader_id.term, vote.leader_id.term)?;
             let (sent, found) = (request.vote.leader_id, vote.leader_id);
             let not_later = Violation::NotLater { sent: sent.to_string(), found: found.to_string() };
             if found > sent { Ok(()) } else { Err(not_later) }
         }
-        Appended::PartialSuccess(found) => {
+        AppendResponse::PartialSuccess(found) => {
             // That it comes before what was sent says nothing: an entry of an earlier leader does, whatever its index.
             if request.entries.iter().any(|entry| Some(entry.log_id) == *found) {
                 return Ok(());
@@ -144,19 +149,19 @@ pub(super) fn check_appended(request: &Append, answer: &Appended) -> Result<(), 
             let shown = |id: Option<LogId>| id.map_or("none".to_owned(), |id| id.to_string());
             Err(Violation::NotSent { sent: shown(sent), found: shown(*found) })
         }
-        Appended::Conflict if request.prev_log_id.is_none() => Err(Violation::BeforeFirst),
-        Appended::Success | Appended::Conflict => Ok(()),
+        AppendResponse::Conflict if request.prev_log_id.is_none() => Err(Violation::BeforeFirst),
+        AppendResponse::Success | AppendResponse::Conflict => Ok(()),
     }
 }
 
 /// Checks what a voter says to a candidate.
-pub(super) fn check_elected(request: &Elect, answer: &Elected) -> Result<(), Violation> {
+pub(super) fn check_elected(request: &ElectionRequest, answer: &ElectionResponse) -> Result<(), Violation> {
     check_numbers("the voter's last entry", answer.last_log_id.as_ref())?;
     check_ahead(request.vote.leader_id.term, answer.vote.leader_id.term)
 }
 
 /// Checks that no entry is stamped later than `latest`.
-pub(super) fn check_times(request: &Append, latest: Timestamp) -> Result<(), Violation> {
+pub(super) fn check_times(request: &AppendRequest, latest: Timestamp) -> Result<(), Violation> {
     for entry in &request.entries {
         // What is no entry of the ledger's has no time, and changes nothing.
         if let EntryPayload::Normal(proposal) = &entry.payload
@@ -170,9 +175,9 @@ pub(super) fn check_times(request: &Append, latest: Timestamp) -> Result<(), Vio
 }
 
 /// Checks entries, or a heartbeat, of a leader.
-pub(super) fn check_append(from: u64, request: &Append) -> Result<(), Violation> {
+pub(super) fn check_append(from: u64, request: &AppendRequest) -> Result<(), Violation> {
     elected(from, &request.vote)?;
-    check_numbers("the entry committed", request.leader_commit.as_ref())?;
+    check_numbers("the committed entry", request.leader_commit.as_ref())?;
     let mut last = request.prev_log_id;
     check_term(&request.vote, None, last.as_ref())?;
     for entry in &request.entries {
@@ -188,7 +193,7 @@ pub(super) fn check_append(from: u64, request: &Append) -> Result<(), Violation>
 }
 
 /// Checks that entries, or a heartbeat, leave what is committed in its place.
-pub(super) fn check_history(committed: Option<&LogId>, request: &Append) -> Result<(), Violation> {
+pub(super) fn check_history(committed: Option<&LogId>, request: &AppendRequest) -> Result<(), Violation> {
     let entries = request.entries.iter().map(|entry| &entry.log_id);
     entries
         .chain(&request.prev_log_id)
@@ -197,7 +202,7 @@ pub(super) fn check_history(committed: Option<&LogId>, request: &Append) -> Resu
 }
 
 /// Checks that a snapshot leaves what is committed in its place.
-pub(super) fn check_replaced(committed: Option<&LogId>, request: &Install) -> Result<(), Violation> {
+pub(super) fn check_replaced(committed: Option<&LogId>, request: &InstallRequest) -> Result<(), Violation> {
     request.meta.last_log_id.iter().try_for_each(|id| in_order(committed, id))
 }
 
@@ -212,7 +217,7 @@ fn in_order(committed: Option<&LogId>, found: &LogId) -> Result<(), Violation> {
 }
 
 /// Checks a candidate's call.
-pub(super) fn check_vote(from: u64, request: &Elect) -> Result<(), Violation> {
+pub(super) fn check_vote(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
     sender(from, &request.vote)?;
     if request.vote.committed {
         return Err(Violation::AlreadyElected { term: request.vote.leader_id.term, found: from });
@@ -221,17 +226,17 @@ pub(super) fn check_vote(from: u64, request: &Elect) -> Result<(), Violation> {
 }
 
 /// Checks a leader's offer of its lead.
-pub(super) fn check_offer(from: u64, request: &Elect) -> Result<(), Violation> {
+pub(super) fn check_offer(from: u64, request: &ElectionRequest) -> Result<(), Violation> {
     elected(from, &request.vote)?;
     check_term(&request.vote, None, request.last_log_id.as_ref())
 }
 
 /// Checks what a leader says of a snapshot.
-pub(super) fn check_install(from: u64, request: &Install) -> Result<(), Violation> {
+pub(super) fn check_install(from: u64, request: &InstallRequest) -> Result<(), Violation> {
     elected(from, &request.vote)?;
     let last = request.meta.last_log_id.as_ref();
     let membership = request.meta.last_membership.log_id();
-    check_numbers("the membership's entry", membership.as_ref())?;
+    check_numbers("the membership entry", membership.as_ref())?;
     check_term(&request.vote, membership.as_ref(), last)
 }
 
@@ -280,17 +285,17 @@ pub(super) mod tests {
     use bytes::Bytes;
     use openraft::{CommittedLeaderId, EntryPayload};
 
-    use super::super::grants::tests::key;
     use super::super::types::{Entry, Proposal, SnapshotMeta, StoredMembership};
+    use super::super::vote_grants::tests::key;
     use super::*;
 
     fn log_id(term: u64, index: u64) -> LogId {
         LogId::new(CommittedLeaderId::new(term, 2), index)
     }
 
-    fn append(previous: Option<LogId>, entries: &[LogId]) -> Append {
+    fn append(previous: Option<LogId>, entries: &[LogId]) -> AppendRequest {
         let entries = entries.iter().map(|log_id| Entry { log_id: *log_id, payload: EntryPayload::Blank });
-        Append {
+        AppendRequest {
             vote: Vote::new_committed(3, 2),
             prev_log_id: previous,
             entries: entries.collect(),
@@ -304,32 +309,33 @@ pub(super) mod tests {
         assert_eq!(check_append(2, &append(Some(log_id(1, 7)), &entries)), Ok(()));
         assert_eq!(check_append(2, &append(None, &[log_id(0, 0), log_id(1, 1)])), Ok(()));
         assert_eq!(check_append(2, &append(Some(log_id(3, 7)), &[])), Ok(()));
-        let elect = Elect { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 9)) };
+        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 9)) };
         assert_eq!(check_vote(2, &elect), Ok(()));
     }
 
     #[test]
     fn answers_claim_nothing_that_was_not_sent() {
         let sent = append(Some(log_id(1, 7)), &[log_id(3, 8)]);
-        let claim = |id| check_appended(&sent, &Appended::PartialSuccess(id));
+        let claim = |id| check_appended(&sent, &AppendResponse::PartialSuccess(id));
         assert_eq!(claim(Some(log_id(3, 8))), Ok(()));
         let earlier = [None, Some(log_id(1, 7)), Some(log_id(1, 8)), Some(log_id(0, u64::MAX))];
         for id in earlier.into_iter().chain([Some(log_id(3, 9))]) {
             assert!(matches!(claim(id), Err(Violation::NotSent { .. })), "{id:?}");
         }
-        assert_eq!(check_appended(&sent, &Appended::Conflict), Ok(()));
+        assert_eq!(check_appended(&sent, &AppendResponse::Conflict), Ok(()));
         let first = append(None, &[log_id(0, 0)]);
-        assert_eq!(check_appended(&first, &Appended::Conflict), Err(Violation::BeforeFirst));
+        assert_eq!(check_appended(&first, &AppendResponse::Conflict), Err(Violation::BeforeFirst));
         assert!(matches!(
-            check_appended(&append(None, &[]), &Appended::PartialSuccess(Some(log_id(1, 1)))),
+            check_appended(&append(None, &[]), &AppendResponse::PartialSuccess(Some(log_id(1, 1)))),
             Err(Violation::NotSent { .. })
         ));
-        let higher = |term| check_appended(&sent, &Appended::HigherVote(Vote::new(term, 1)));
+        let higher = |term| check_appended(&sent, &AppendResponse::HigherVote(Vote::new(term, 1)));
         assert_eq!(higher(3 + AHEAD), Ok(()));
         let (latest, found) = (3 + AHEAD, u64::MAX);
         assert_eq!(higher(found), Err(Violation::FarAhead { latest, found }));
-        let asked = Elect { vote: Vote::new(3, 2), last_log_id: None };
-        let voted = |term| Elected { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
+        let asked = ElectionRequest { vote: Vote::new(3, 2), last_log_id: None };
+        let voted =
+            |term| ElectionResponse { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
         assert_eq!(check_elected(&asked, &voted(4)), Ok(()));
         assert_eq!(check_elected(&asked, &voted(found)), Err(Violation::FarAhead { latest, found }));
         assert_eq!(check_ahead(MAX_NUMBER, MAX_NUMBER), Ok(()));
@@ -381,19 +387,23 @@ pub(super) mod tests {
     fn nobody_speaks_for_another() {
         let refused = Err(Violation::NotTheSender { expected: 2, found: 1 });
         assert_eq!(check_append(1, &append(None, &[])), refused);
-        assert_eq!(check_vote(1, &Elect { vote: Vote::new(4, 2), last_log_id: None }), refused);
-        let install =
-            Install { vote: Vote::new_committed(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
+        assert_eq!(check_vote(1, &ElectionRequest { vote: Vote::new(4, 2), last_log_id: None }), refused);
+        let install = InstallRequest {
+            vote: Vote::new_committed(3, 2),
+            meta: SnapshotMeta::default(),
+            shown: Bytes::new(),
+        };
         assert_eq!(check_install(1, &install), refused);
     }
 
     #[test]
     fn leaders_are_elected_and_candidates_are_not() {
-        let unelected = Append { vote: Vote::new(3, 2), ..append(None, &[]) };
+        let unelected = AppendRequest { vote: Vote::new(3, 2), ..append(None, &[]) };
         assert_eq!(check_append(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
-        let elected = Elect { vote: Vote::new_committed(3, 2), last_log_id: None };
+        let elected = ElectionRequest { vote: Vote::new_committed(3, 2), last_log_id: None };
         assert_eq!(check_vote(2, &elected), Err(Violation::AlreadyElected { term: 3, found: 2 }));
-        let unelected = Install { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
+        let unelected =
+            InstallRequest { vote: Vote::new(3, 2), meta: SnapshotMeta::default(), shown: Bytes::new() };
         assert_eq!(check_install(2, &unelected), Err(Violation::NotElected { term: 3, found: 2 }));
     }
 
@@ -413,26 +423,28 @@ pub(super) mod tests {
         assert_eq!(check_append(2, &end), refused(entry, u64::MAX));
         let beat = append(Some(log_id(1, MAX_NUMBER + 1)), &[]);
         assert_eq!(check_append(2, &beat), refused(entry, MAX_NUMBER + 1));
-        let commit = Append { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the entry committed", u64::MAX));
-        let term = Append { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
+        let commit = AppendRequest { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
+        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
+        let term = AppendRequest { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
         assert_eq!(check_append(2, &term), refused("the term", u64::MAX));
-        let elect = |term, index| Elect { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
+        let elect =
+            |term, index| ElectionRequest { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
         assert_eq!(check_vote(2, &elect(u64::MAX, 1)), refused("the term", u64::MAX));
         assert_eq!(check_vote(2, &elect(3, u64::MAX)), refused(entry, u64::MAX));
         assert_eq!(check_vote(2, &elect(MAX_NUMBER, MAX_NUMBER)), Ok(()));
         let meta = SnapshotMeta { last_log_id: Some(log_id(1, u64::MAX)), ..Default::default() };
-        let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
         assert_eq!(check_install(2, &install), refused(entry, u64::MAX));
-        let commit = Append { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the entry committed", u64::MAX));
+        let commit = AppendRequest { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
+        assert_eq!(check_append(2, &commit), refused("the committed entry", u64::MAX));
         let last_membership = StoredMembership::new(Some(log_id(1, u64::MAX)), Default::default());
         let meta = SnapshotMeta { last_membership, ..Default::default() };
-        let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
-        assert_eq!(check_install(2, &install), refused("the membership's entry", u64::MAX));
+        let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+        assert_eq!(check_install(2, &install), refused("the membership entry", u64::MAX));
         let asked = elect(3, 1);
         for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
-            let voted = Elected { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
+            let voted =
+                ElectionResponse { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
             assert_eq!(check_elected(&asked, &voted), refused("the voter's last entry", u64::MAX));
         }
     }
@@ -447,11 +459,11 @@ pub(super) mod tests {
         }
         for id in [log_id(3, 7), log_id(3, 0), log_id(1, 7), log_id(1, 8)] {
             assert!(matches!(check(id), Err(Violation::Rewrites { .. })), "{id}");
-            let commit = Append { leader_commit: Some(id), ..append(None, &[]) };
+            let commit = AppendRequest { leader_commit: Some(id), ..append(None, &[]) };
             assert!(check_history(Some(&committed), &commit).is_err(), "{id}");
             assert!(check_history(Some(&committed), &append(None, &[id])).is_err(), "{id}");
             let meta = SnapshotMeta { last_log_id: Some(id), ..Default::default() };
-            let install = Install { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
+            let install = InstallRequest { vote: Vote::new_committed(3, 2), meta, shown: Bytes::new() };
             assert!(check_replaced(Some(&committed), &install).is_err(), "{id}");
         }
     }
@@ -465,17 +477,17 @@ pub(super) mod tests {
         assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(1, 8)]))), Some(8));
         assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(4, 8)]))), Some(8));
         assert_eq!(wrong(check_append(2, &append(Some(log_id(4, 7)), &[]))), Some(7));
-        let elect = Elect { vote: Vote::new(4, 2), last_log_id: Some(log_id(5, 9)) };
+        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(5, 9)) };
         assert_eq!(wrong(check_vote(2, &elect)), Some(9));
         let last_membership = StoredMembership::new(Some(log_id(2, 3)), Default::default());
         let mut meta = SnapshotMeta { last_membership, ..Default::default() };
         meta.last_log_id = Some(log_id(1, 9));
         let vote = Vote::new_committed(3, 2);
         assert_eq!(
-            wrong(check_install(2, &Install { vote, meta: meta.clone(), shown: Bytes::new() })),
+            wrong(check_install(2, &InstallRequest { vote, meta: meta.clone(), shown: Bytes::new() })),
             Some(9)
         );
         meta.last_log_id = Some(log_id(4, 9));
-        assert_eq!(wrong(check_install(2, &Install { vote, meta, shown: Bytes::new() })), Some(9));
+        assert_eq!(wrong(check_install(2, &InstallRequest { vote, meta, shown: Bytes::new() })), Some(9));
     }
 }

@@ -1,4 +1,4 @@
-//! What the rest of the node does with Raft.
+//! The interface through which the rest of the server uses Raft.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -15,23 +15,23 @@ use tokio::sync::{MutexGuard, mpsc, watch};
 use tokio::time::timeout;
 use tracing::error;
 
-use super::backlog::Backlog;
+use super::apply_backlog::Backlog;
 use super::backoff::Backoff;
-use super::clocks::{Clocks, Unfit};
+use super::clocks::{Clocks, UnfitToLead};
 use super::codec::{self, Encode};
-use super::doubts::Doubts;
-use super::equivocation::Told;
-use super::grants::Grants;
+use super::equivocation::EquivocationCallback;
+use super::failure_detector::FailureDetector;
 use super::guard::Violation;
+use super::leader_transfer::{TransferTransport, Transfers};
 use super::log_store::{self, LogStore};
-use super::machine::{Accepted, Snapshots};
-use super::message::{self, Front};
+use super::machine::{SnapshotAccepted, Snapshots};
+use super::message::{self, MessageHeader};
 use super::metrics;
-use super::network::{Failures, Sending};
+use super::network::{OutgoingSnapshots, PeerErrors};
 use super::node::Options;
 use super::snapshot;
-use super::transfer::{Offer, Transfers};
 use super::types::{Leader, LogId, Member, Proposal, TypeConfig, Vote};
+use super::vote_grants::VoteGrants;
 
 /// Why Raft did not do what was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,12 +39,12 @@ pub enum Error {
     /// Another node leads, or none does: ask that one, or again in a moment.
     ///
     /// If this node led when it took the proposal, the proposal may still be applied.
-    #[error("this node does not lead; the leader is {}", describe(leader.as_ref()))]
+    #[error("this server is not the leader; the leader is {}", describe(leader.as_ref()))]
     NotLeader { leader: Option<Leader> },
     /// No majority confirmed it in time. The proposal may still be applied.
     #[error("no majority of the cluster confirmed this within {waited_millis} ms; it may still be applied")]
     Unavailable { waited_millis: u128 },
-    #[error("a proposal of {found} bytes is too large, at most {expected} are taken")]
+    #[error("a proposal of {found} bytes is too large; the limit is {expected}")]
     TooLarge { expected: usize, found: usize },
     #[error("consensus options: {0}")]
     Options(String),
@@ -72,20 +72,20 @@ pub enum Refusal {
     Guarded(#[from] Violation),
     #[error(transparent)]
     Snapshot(#[from] snapshot::Error),
-    #[error("the snapshot broke off: {0}")]
+    #[error("the snapshot transfer was interrupted: {0}")]
     BrokenOff(String),
-    #[error("the snapshot was not taken: {0}")]
+    #[error("the snapshot was rejected: {0}")]
     NotTaken(String),
-    #[error("another snapshot is being taken in; this one is refused")]
+    #[error("snapshot refused: another one is being received")]
     Busy,
-    #[error("this node gives no vote until its ledger is back: {0}")]
+    #[error("this server does not vote in elections until its ledger is restored: {0}")]
     Recovering(String),
-    #[error("this node gives no vote: its log was set back, or lost")]
+    #[error("this server does not vote in elections: its Raft log was rolled back or lost")]
     SetBack,
     /// The lead was offered to this node, and it can't take it.
     #[error("{0}")]
     NoLead(String),
-    #[error("a chunk of {found} bytes is too large, at most {expected} are taken")]
+    #[error("a chunk of {found} bytes is too large; the limit is {expected}")]
     LargeChunk { expected: usize, found: usize },
     #[error("consensus has stopped: {0}")]
     Fatal(String),
@@ -103,7 +103,7 @@ pub(super) struct Inner {
     pub(super) leader: watch::Receiver<Option<Leader>>,
     /// The last entry that this node had, while its machine has not come as far again.
     pub(super) lost: watch::Receiver<Option<LogId>>,
-    pub(super) sending: Sending,
+    pub(super) sending: OutgoingSnapshots,
     pub(super) backlog: Backlog,
     /// Held by the one snapshot that is being taken in.
     pub(super) taking: tokio::sync::Mutex<()>,
@@ -111,15 +111,15 @@ pub(super) struct Inner {
     /// Raft has it.
     pub(super) appending: tokio::sync::Mutex<()>,
     /// Whether the machine has accepted it, as long as it is being verified.
-    pub(super) accepted: Mutex<Weak<Accepted>>,
+    pub(super) accepted: Mutex<Weak<SnapshotAccepted>>,
     pub(super) clocks: Clocks,
-    pub(super) grants: Grants,
+    pub(super) grants: VoteGrants,
     /// Who hears of two entries for one term and sequence.
-    pub(super) told: OnceLock<Told>,
+    pub(super) told: OnceLock<EquivocationCallback>,
     /// Who is shown the entries of leaders.
     pub(super) shown: OnceLock<mpsc::Sender<Bytes>>,
-    pub(super) doubts: Doubts,
-    pub(super) failures: Failures,
+    pub(super) doubts: FailureDetector,
+    pub(super) failures: PeerErrors,
     pub(super) backoff: Mutex<Backoff>,
     /// The leader, and its term, that this node follows and hears no more, if so.
     pub(super) unheard: watch::Sender<Option<(u64, u64)>>,
@@ -130,7 +130,7 @@ pub(super) struct Inner {
     /// Held while the lead is handed over.
     pub(super) handing: tokio::sync::Mutex<()>,
     pub(super) transfers: Transfers,
-    pub(super) offer: Offer,
+    pub(super) offer: TransferTransport,
     /// Whether the leader's log contradicts what is committed here.
     pub(super) contradicted: watch::Sender<bool>,
 }
@@ -201,19 +201,19 @@ impl Handle {
 
     /// Why this node is not fit to stamp entries just now, if it is not: its clock, that too many members suspect it, or that it was
     /// rolled back. To be asked right before it does.
-    pub fn unfit(&self) -> Option<Unfit> {
+    pub fn unfit(&self) -> Option<UnfitToLead> {
         self.unfit_with(None)
     }
 
     /// The same, where its log ends with what is stamped so late.
-    pub(super) fn unfit_with(&self, last: Option<Timestamp>) -> Option<Unfit> {
+    pub(super) fn unfit_with(&self, last: Option<Timestamp>) -> Option<UnfitToLead> {
         let clock = self.0.clocks.unfit(last);
-        let resting = || self.is_resting().then_some(Unfit::Resting);
-        let suspected = || self.is_suspected().then_some(Unfit::Suspected);
+        let resting = || self.is_resting().then_some(UnfitToLead::Resting);
+        let suspected = || self.is_suspected().then_some(UnfitToLead::Suspected);
         clock
             .or_else(resting)
             .or_else(suspected)
-            .or_else(|| self.0.log.is_set_back().then_some(Unfit::SetBack))
+            .or_else(|| self.0.log.is_rolled_back().then_some(UnfitToLead::SetBack))
     }
 
     /// Has this node leave the lead to others for so long; none: until it is told otherwise. If it leads, it
@@ -222,7 +222,7 @@ impl Handle {
         self.0.resting.send_replace(Some(rest.map(|rest| Instant::now() + rest)));
     }
 
-    pub fn rest_no_more(&self) {
+    pub fn allow_leadership(&self) {
         self.0.resting.send_replace(None);
     }
 
@@ -242,23 +242,24 @@ impl Handle {
         let name = |member| self.0.grants.name(member);
         if let Some(away) = clocks.contradicted() {
             let others =
-                away.iter().map(|(member, ahead)| format!("{}'s is {ahead:+} ms from it", name(*member)));
+                away.iter().map(|(member, ahead)| format!("{}'s differs by {ahead:+} ms", name(*member)));
             let others = others.collect::<Vec<_>>().join(", ");
             return Some(format!(
-                "this node's clock is wrong: {others}, and at most {skew} are allowed; it votes for nothing until its clock is set right (NTP)"
+                "this server's clock is wrong: {others}, and the allowed skew is {skew}; it does not vote until its \
+                 clock is synchronized (NTP)"
             ));
         }
         let leader = leader.filter(|leader| clocks.doubts(*leader))?;
         let (ahead, leader) = (clocks.ahead(leader)?, name(leader));
         let wrong = if clocks.agreeing() > self.0.grants.faulty() + 1 {
             format!(
-                "the clock of {leader}, which leads, is wrong: it is {ahead:+} ms from this node's and others'"
+                "the clock of the leader {leader} is wrong: it differs by {ahead:+} ms from this server's and others'"
             )
         } else {
-            format!("the clock of {leader}, which leads, is {ahead:+} ms from this node's")
+            format!("the clock of the leader {leader} differs by {ahead:+} ms from this server's")
         };
         Some(format!(
-            "{wrong}, and at most {skew} are allowed: this node votes for nothing; set the clocks right (NTP)"
+            "{wrong}, and the allowed skew is {skew}: this server does not vote; synchronize the clocks (NTP)"
         ))
     }
 
@@ -305,7 +306,7 @@ impl Handle {
             let applied = now.last_applied.map(|applied| applied.index);
             applied >= end || applied >= now.last_log_index
         };
-        self.0.raft.wait(Some(patience)).metrics(applied, "all that is in the log").await.is_ok()
+        self.0.raft.wait(Some(patience)).metrics(applied, "the whole log").await.is_ok()
     }
 
     /// Whether Raft is at work: it is asked, because after a fatal error its metrics may still say that all
@@ -352,7 +353,7 @@ impl Handle {
     }
 
     pub(super) fn answer(&self, answer: &impl Encode, shown: Bytes) -> Result<Bytes, Refusal> {
-        let front = Front { time: self.0.clocks.now(), shown };
+        let front = MessageHeader { time: self.0.clocks.now(), shown };
         Ok(front.before(&message::encode(answer)?)?)
     }
 
@@ -369,7 +370,7 @@ impl Handle {
         lost.map(|lost| {
             let applied = self.status().applied_index;
             format!(
-                "its ledger was lost, and is rebuilt from a snapshot: at entry {applied} of {}",
+                "its ledger was lost and is being restored from a snapshot: at entry {applied} of {}",
                 lost.index
             )
         })
@@ -378,7 +379,7 @@ impl Handle {
     /// Why this node gives no vote in elections any more, if that is so.
     pub fn barred(&self) -> Option<String> {
         let reason = "its log was set back, or lost, and with it votes that it gave in elections: it gives none any more";
-        self.0.log.is_set_back().then(|| reason.to_owned())
+        self.0.log.is_rolled_back().then(|| reason.to_owned())
     }
 
     pub(super) fn raft(&self) -> &Raft<TypeConfig> {

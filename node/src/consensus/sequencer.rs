@@ -1,31 +1,34 @@
-//! The sequencer: on the leader, turns queued commands into one signed entry after the other.
+//! The sequencer: on the leader, batches queued commands into signed entries.
 //!
 //! # Specification
 //!
-//! Commands wait while an entry is in flight, and what has come meanwhile goes out as the next one: one sync, one
-//! round trip, one vote per node for the whole batch. Where it is more than fits, turns go round among the members that handed it in (`turns`). Each entry gets the sequence after the ledger's last, the digest of
-//! its head, and this node's clock (never before the last entry's time), and is signed by this node's identity key.
+//! Commands queue while an entry is in flight, and then go out together in the next: one sync, one round trip and one
+//! vote per server for the whole batch. If they do not all fit, the submitting members are served fairly
+//! (`fair_queue`). Each entry gets the next sequence number, the digest of the previous header and the local time
+//! (never earlier than the previous entry's), and is signed with this server's identity key.
 //!
-//! After an entry of several commands, so under load, the next one waits until that one is certified as well, at most
-//! as long as it took to order, and then half as long again (and at most 100 ms): what each entry costs on all nodes,
-//! whatever its size, is then spread over more commands. A command that comes alone never waits.
+//! After an entry with several commands, which indicates load, the next one also waits for its quorum certificate, at
+//! most as long as the commit took, and then half as long again (at most 100 ms). This spreads the fixed cost of an
+//! entry over more commands. A lone command never waits.
 //!
 //! # Guarantees
 //!
-//! One entry is in flight at a time, so that what it is stamped with is what it follows. If another leader's entry comes
-//! in between after all, the ledger finds it void, on every node alike, and the commands are handed in again.
+//! Only one entry is in flight at a time, so it follows the header that it names. If another leader's entry gets in
+//! between, the ledger ignores it on every server, and its commands are resubmitted.
 //!
-//! Never two entries for one term and sequence, which would convict this node (`Stamps`; test
-//! `no_place_is_stamped_twice`): of an entry of which it is not known whether it will be applied, the place stays taken for the
-//! rest of the term; and after a start nothing is stamped before all that this node had in its log is applied, or gone. So nothing
-//! is stamped either that would not get into the ledger: no commands at all, or too many bytes of them.
+//! The sequencer never signs two entries for one term and sequence number, which would be equivocation (`Stamps`; test
+//! `no_place_is_stamped_twice`). If an entry's fate is unknown, its number stays reserved for the rest of the term.
+//! After a start, nothing is signed until the existing log is applied or truncated. For the same reason it signs no
+//! entry that the ledger would reject for being empty or too large.
 
-mod turns;
+mod fair_queue;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
+pub use fair_queue::QueuePermit;
+use fair_queue::{FairQueue, MemberQuotas, QueuedCall};
 use fairpost_api::v1::{CommandResult, ForwardResponse};
 use fairpost_proto::chain;
 use fairpost_proto::cose::Signed;
@@ -36,12 +39,10 @@ use prost::Message as _;
 use tokio::sync::{Mutex, MutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, debug_span};
-pub use turns::Room;
-use turns::{Call, Rooms, Turns};
 
 use super::{Handle as Raft, metrics};
 use crate::host::clock;
-use crate::host::spans::TARGET;
+use crate::host::trace_spans::TARGET;
 use crate::store::Ledger;
 
 /// The longest pause after an entry in which the next one gathers.
@@ -52,18 +53,19 @@ const HEAD_BYTES: usize = 4096;
 /// Why commands were not ordered here.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    #[error("this node does not lead; {}", leader.map_or("no leader is known".to_owned(), |leader| format!("member {leader} does")))]
+    #[error("this server is not the leader; {}", leader.map_or("no \
+        leader is known".to_owned(), |leader| format!("member {leader} is")))]
     NotLeader { leader: Option<u16> },
-    #[error("the commands have {found} bytes together, at most {expected} go in an entry")]
+    #[error("the commands total {found} bytes; the limit for one entry is {expected}")]
     TooLarge { expected: usize, found: usize },
-    #[error("too many commands of this member wait to be ordered")]
+    #[error("too many commands from this member are queued at the leader")]
     Full,
     /// It is not known whether the entry was ordered: the ledger will tell.
-    #[error("the entry may not have been ordered: {0}")]
+    #[error("the entry may not have been committed: {0}")]
     Unknown(String),
-    #[error("the next epoch decides this exchange")]
+    #[error("this exchange belongs to the next epoch, whose members decide it")]
     NextEpoch,
-    #[error("the node stops")]
+    #[error("the server is shutting down")]
     Stopped,
 }
 
@@ -79,16 +81,16 @@ pub struct Options {
 #[derive(Clone)]
 pub struct Handle {
     raft: Raft,
-    rooms: Rooms,
+    rooms: MemberQuotas,
     /// Bounded by the rooms.
-    queue: mpsc::UnboundedSender<Call>,
+    queue: mpsc::UnboundedSender<QueuedCall>,
     ordering: Arc<Mutex<()>>,
 }
 
 pub struct Service {
     options: Options,
-    queue: mpsc::UnboundedReceiver<Call>,
-    waiting: Turns,
+    queue: mpsc::UnboundedReceiver<QueuedCall>,
+    waiting: FairQueue,
     stamps: Stamps,
     /// Held while an entry is under way.
     ordering: Arc<Mutex<()>>,
@@ -115,11 +117,11 @@ const APPLY_TIME: Duration = Duration::from_secs(1);
 impl Service {
     pub fn new(options: Options) -> (Self, Handle) {
         let (sender, queue) = mpsc::unbounded_channel();
-        let rooms = Rooms::new(options.view.members().len());
+        let rooms = MemberQuotas::new(options.view.members().len());
         let ordering = Arc::default();
         let handle =
             Handle { raft: options.raft.clone(), rooms, queue: sender, ordering: Arc::clone(&ordering) };
-        (Self { options, queue, waiting: Turns::default(), stamps: Stamps::default(), ordering }, handle)
+        (Self { options, queue, waiting: FairQueue::default(), stamps: Stamps::default(), ordering }, handle)
     }
 
     pub async fn run(mut self) {
@@ -152,17 +154,17 @@ impl Service {
     }
 
     /// Answers the calls that nobody would vote for any more, and gives the others.
-    fn of_this_epoch(&self, mut calls: Vec<Call>) -> Vec<Call> {
+    fn of_this_epoch(&self, mut calls: Vec<QueuedCall>) -> Vec<QueuedCall> {
         let tenure = self.options.ledger.tenure();
         let is_late =
-            |command: &Command| matches!(command, Command::Party(demand) if tenure.turns_away(&demand.nro));
+            |command: &Command| matches!(command, Command::Party(demand) if tenure.rejects(&demand.nro));
         for late in calls.extract_if(.., |call| call.commands.iter().any(is_late)) {
             let _ = late.answer.send(Err(Error::NextEpoch));
         }
         calls
     }
 
-    async fn order(&mut self, calls: Vec<Call>) {
+    async fn order(&mut self, calls: Vec<QueuedCall>) {
         metrics::batch(calls.len());
         let batch: Vec<Command> = calls.iter().flat_map(|call| call.commands.iter().cloned()).collect();
         // Each of those who wait is shown the entry, and it ends for all of them at once.
@@ -190,13 +192,13 @@ impl Service {
     }
 
     async fn propose(&mut self, commands: &[Command]) -> Result<Vec<CommandResult>, Error> {
-        let under_way = || Error::Unknown("an entry from before is still under way".into());
+        let under_way = || Error::Unknown("an earlier entry is still in flight".into());
         if self.stamps.0.is_none() && !self.options.raft.has_applied_all(APPLY_TIME).await {
             return Err(under_way());
         }
         if let Some(unfit) = self.options.raft.unfit() {
             // Another node will lead: until then the commands are handed in again.
-            tracing::debug!(%unfit, "no entry is stamped");
+            tracing::debug!(%unfit, "the leader cannot propose an entry");
             return Err(Error::NotLeader { leader: None });
         }
         if !self.options.raft.is_leader() {
@@ -253,12 +255,16 @@ impl Handle {
     }
 
     /// Room for these commands, which a member has handed in: to be taken before more is done with them.
-    pub fn room(&self, member: u16, commands: &[Command]) -> Result<Room, Error> {
+    pub fn room(&self, member: u16, commands: &[Command]) -> Result<QueuePermit, Error> {
         self.rooms.take(member, commands)
     }
 
     /// Has the commands ordered and decided that this room was taken for; gives what became of each.
-    pub async fn order_in(&self, room: Room, commands: Vec<Command>) -> Result<Vec<CommandResult>, Error> {
+    pub async fn order_in(
+        &self,
+        room: QueuePermit,
+        commands: Vec<Command>,
+    ) -> Result<Vec<CommandResult>, Error> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
@@ -267,7 +273,7 @@ impl Handle {
             return Err(Error::NotLeader { leader });
         }
         let (answer, receiver) = oneshot::channel();
-        let call = Call { room, commands, span: Span::current(), answer };
+        let call = QueuedCall { room, commands, span: Span::current(), answer };
         self.queue.send(call).map_err(|_| Error::Stopped)?;
         receiver.await.map_err(|_| Error::Stopped)?
     }

@@ -1,21 +1,21 @@
-//! A snapshot in transit: the machine's records behind one checksum, never as a whole in memory.
+//! The snapshot stream: the state machine's records and one checksum, never all in memory.
 //!
-//! Records of the ledger never change once they are written, so a snapshot is only a position. A file that is made from time to
-//! time would double the disk, and be old when it is needed.
+//! Ledger records are immutable, so a snapshot is just a position. A periodic snapshot file would double the disk
+//! usage, and be stale when needed.
 //!
 //! # Specification
 //!
-//! A snapshot is its records, each {1 in 8 bits, length 32, bytes}, and an end {0 in 8 bits, number of
-//! records 64, SHA-256 of all bytes before the digest}. It travels in chunks of at most [`CHUNK_BYTES`], which are cut
-//! without regard to records.
+//! A snapshot consists of records, each {1 in 8 bits, length 32, bytes}, and a trailer {0 in 8 bits, number of records
+//! 64, SHA-256 of all bytes before the digest}. It travels in chunks of at most [`CHUNK_BYTES`], regardless of record
+//! boundaries.
 //!
-//! A snapshot here is *logical*: it says up to where the state goes ([`Source`]), and its records are read when it is
-//! sent. The checksum finds damage, not lies: what the records say is verified by the machine that takes them in.
+//! A snapshot is *logical*: it names the position of the state ([`SnapshotSource`]), and its records are read while it
+//! is sent. The checksum detects corruption, not forgery: the receiving state machine verifies the content.
 //!
 //! # Guarantees
 //!
-//! - Neither side holds more than a few records and chunks ([`chunks`], [`Unpacker`]).
-//! - The end is told only after the whole has been checked ([`Unpacker::next`]; test
+//! - Neither side buffers more than a few records and chunks ([`chunks`], [`Unpacker`]).
+//! - The end is reported only after the checksum has been verified ([`Unpacker::next`]; test
 //!   `a_damaged_snapshot_has_no_end`).
 
 use std::fmt;
@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 use tracing::{debug, warn};
 
 use super::codec::{self, Reader};
-use super::machine::{self, Source, Staged};
+use super::machine::{self, SnapshotSource, StagedSnapshot};
 use super::network::CHUNK_BYTES;
 
 /// The largest record that is made or taken.
@@ -47,20 +47,20 @@ const DIGEST_BYTES: usize = 32;
 /// Why a snapshot is not one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("{problem}; it is in part {part} of the snapshot, at byte {at}")]
+    #[error("{problem} (in part {part} of the snapshot, at byte {at})")]
     At {
         at: u64,
         /// Which one it is: the records count from 1, and the end after them.
         part: u64,
         problem: Box<Error>,
     },
-    #[error("a record of the snapshot has {found} bytes, at most {expected} are taken")]
+    #[error("a snapshot record has {found} bytes; the limit is {expected}")]
     TooLarge { expected: usize, found: usize },
     #[error("the snapshot is malformed: {0}")]
     Malformed(#[from] codec::Error),
     #[error("the snapshot says that it has {expected} records, but has {found}")]
     Count { expected: u64, found: u64 },
-    #[error("the snapshot's SHA-256 is {found}, not {expected} as its end says")]
+    #[error("the snapshot's SHA-256 is {found}, but its trailer says {expected}")]
     Checksum { expected: String, found: String },
 }
 
@@ -82,9 +82,9 @@ pub enum SnapshotData {
     #[default]
     Nothing,
     /// Of this node's own machine.
-    Made(Arc<dyn Source>),
+    Made(Arc<dyn SnapshotSource>),
     /// Came from another node, was verified, and lies ready.
-    Staged(Box<dyn Staged>),
+    Staged(Box<dyn StagedSnapshot>),
 }
 
 impl fmt::Debug for SnapshotData {
@@ -98,15 +98,15 @@ impl fmt::Debug for SnapshotData {
 }
 
 /// The bytes of a snapshot for somebody who holds this of it, in chunks. If the source fails, they end without an end, which no receiver takes.
-pub(super) fn chunks(source: Arc<dyn Source>, held: Bytes) -> BoxStream<'static, Bytes> {
+pub(super) fn chunks(source: Arc<dyn SnapshotSource>, held: Bytes) -> BoxStream<'static, Bytes> {
     let (sender, receiver) = mpsc::channel(WAITING);
     let read = move || {
         let mut packer = Packer::new(|chunk| sender.blocking_send(chunk).map_err(|_| gone()));
         let read = source.read(&held, &mut |record| packer.add(record)).and_then(|()| packer.finish());
         match read {
             // A member can do that as often as it likes, and whoever sends says what came of it.
-            Err(error) if sender.is_closed() => debug!(%error, "a snapshot was not sent to its end"),
-            Err(error) => warn!(%error, "a snapshot was not sent to its end"),
+            Err(error) if sender.is_closed() => debug!(%error, "sending a snapshot was interrupted"),
+            Err(error) => warn!(%error, "sending a snapshot was interrupted"),
             Ok(()) => {}
         }
     };
@@ -174,7 +174,7 @@ impl<F: FnMut(Bytes) -> Result<(), machine::Error>> Packer<F> {
 
 /// What stands in a snapshot.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Piece {
+pub(super) enum SnapshotItem {
     Record(Bytes),
     /// The end: all that came before was right.
     End,
@@ -197,7 +197,7 @@ impl Unpacker {
     }
 
     /// The next piece; none if more must come first.
-    pub(super) fn next(&mut self) -> Result<Option<Piece>, Error> {
+    pub(super) fn next(&mut self) -> Result<Option<SnapshotItem>, Error> {
         let (at, part) = (self.at, self.part());
         self.piece().map_err(|problem| located(at, part, problem))
     }
@@ -207,7 +207,7 @@ impl Unpacker {
         self.records.saturating_add(1)
     }
 
-    fn piece(&mut self) -> Result<Option<Piece>, Error> {
+    fn piece(&mut self) -> Result<Option<SnapshotItem>, Error> {
         let Some(kind) = self.bytes.first().copied() else { return Ok(None) };
         if self.ended {
             return Err(codec::Error::Trailing { found: self.bytes.len() }.into());
@@ -231,7 +231,7 @@ impl Unpacker {
         Err(located(self.at, self.part(), problem.into()))
     }
 
-    fn record(&mut self) -> Result<Option<Piece>, Error> {
+    fn record(&mut self) -> Result<Option<SnapshotItem>, Error> {
         let Some((head, rest)) = self.bytes.split_at_checked(RECORD_HEAD) else { return Ok(None) };
         let mut reader = Reader::new(Bytes::copy_from_slice(head));
         reader.u8()?;
@@ -247,10 +247,10 @@ impl Unpacker {
         self.at = self.at.saturating_add(record.len() as u64);
         record.advance(RECORD_HEAD);
         self.records = self.records.saturating_add(1);
-        Ok(Some(Piece::Record(record.freeze())))
+        Ok(Some(SnapshotItem::Record(record.freeze())))
     }
 
-    fn end(&mut self) -> Result<Option<Piece>, Error> {
+    fn end(&mut self) -> Result<Option<SnapshotItem>, Error> {
         const BEFORE: usize = 1 + COUNT_BYTES;
         if self.bytes.len() < BEFORE + DIGEST_BYTES {
             return Ok(None);
@@ -270,7 +270,7 @@ impl Unpacker {
             return Err(Error::Checksum { expected: hex::encode(digest), found: hex::encode(found) });
         }
         self.ended = true;
-        Ok(Some(Piece::End))
+        Ok(Some(SnapshotItem::End))
     }
 }
 
@@ -308,8 +308,8 @@ pub(super) mod tests {
             unpacker.push(part);
             while let Some(piece) = unpacker.next()? {
                 match piece {
-                    Piece::Record(record) => take(record),
-                    Piece::End => ended = true,
+                    SnapshotItem::Record(record) => take(record),
+                    SnapshotItem::End => ended = true,
                 }
             }
         }
@@ -366,7 +366,7 @@ pub(super) mod tests {
         let refused = unpacked(&[packed(&[b"one"])[..8].to_vec(), head].concat(), 1).unwrap_err();
         assert_eq!(
             refused.to_string(),
-            "a record of the snapshot has 4194305 bytes, at most 4194304 are taken; it is in part 2 of the snapshot, at byte 8"
+            "a snapshot record has 4194305 bytes; the limit is 4194304 (in part 2 of the snapshot, at byte 8)"
         );
         assert_eq!(refused.problem(), Error::TooLarge { expected: MAX_RECORD, found });
     }

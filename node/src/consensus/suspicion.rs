@@ -1,29 +1,30 @@
-//! Who suspects which leader, and what follows from it.
+//! Suspicions: signed complaints about a leader, and their consequences.
 //!
 //! # Specification
 //!
-//! A member whose command does not come about in time suspects the leader of that term, by its signature
-//! ([`fairpost_proto::suspicion`]), and members pass on what they have. What this node does about them:
+//! A member whose command is not committed in time signs a suspicion of that term's leader
+//! ([`fairpost_proto::suspicion`]), and members gossip the suspicions that they have. This server reacts as follows:
 //!
-//! - Once `f + 1` members suspect the leader of a term, so at least one honest one does, it takes nothing from that
-//!   leader in that term any more. Raft then elects another, when the leader's lease has lapsed. A leader that hears of it
-//!   makes room by itself.
-//! - A member that calls an election for a later term, or asks who would vote for it then, says, too, that it hears no leader: for this node,
-//!   while the call is fresh, that counts like a suspicion. So a leader that keeps just some of its followers can't bind these by its
-//!   heartbeats. Who calls no more hears it again: then this node takes its messages as well. (Where no member may be compromised, calls do not count: there the lease alone decides.)
-//! - Of each author the suspicion of the latest term counts, and nothing of a member that is convicted of misconduct, which is
-//!   followed no more either.
-//! - A leader that was dropped by signed suspicions gets no vote for a while, longer each time. Calls ban nobody: slow
-//!   servers make them too. At most `f` members are banned at a time, those dropped last. Bans are suspended when no
-//!   leader was followed for longer than any election timeout: the banned one may be the only one with the whole log.
-//! - With each leader that was dropped lately, commands have twice the time, up to [`MOST_ELECTIONS`] times: a
-//!   cluster that is slow is not faster with another leader.
+//! - Once `f + 1` members, and so an honest one, suspect a leader, it rejects that leader's messages for the rest of
+//!   the term. Raft elects another when the lease expires. A leader that learns of this steps down.
+//! - A vote or pre-vote request for a later term implies that its sender hears no leader, and counts as a suspicion
+//!   while it is recent. So a leader that serves only some followers cannot retain them with heartbeats. When the
+//!   requests stop, this server accepts the leader again. (If `f` is 0, requests do not count, and only the lease
+//!   matters.)
+//! - Only each author's suspicion for the latest term counts. A member proven to be Byzantine is ignored, and never
+//!   followed.
+//! - A leader deposed by signed suspicions is banned from elections for a time that grows with each ban. Vote requests
+//!   ban nobody, because slow servers send them too. Only the `f` most recently deposed members are banned. Bans are
+//!   suspended when there has been no leader for longer than any election timeout, since the banned member may be the
+//!   only one with the whole log.
+//! - Each recently deposed leader doubles the progress timeout, up to [`MOST_ELECTIONS`] times: changing leaders does
+//!   not speed up a slow cluster.
 //!
 //! # Guarantees
 //!
-//! - `f` members alone have no leader dropped, whatever they sign and call (test `f_liars_drop_nobody`).
-//! - Somebody may lead at all times (test `somebody_may_always_lead`).
-//! - What is kept is bounded by the number of members.
+//! - `f` members alone cannot depose a leader, whatever they send (test `f_liars_drop_nobody`).
+//! - Some member is always eligible (test `somebody_may_always_lead`).
+//! - Memory is bounded by the number of members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -49,7 +50,7 @@ const DROPPED: usize = 8;
 
 /// Why a member is not to lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Doubt {
+pub(super) enum BanReason {
     /// It was convicted of misconduct.
     Convicted,
     /// So many members suspect it in this term.
@@ -58,7 +59,7 @@ pub(super) enum Doubt {
     Dropped { left: Duration },
 }
 
-struct Held {
+struct StoredSuspicion {
     suspect: u64,
     term: u64,
     bytes: Bytes,
@@ -76,7 +77,7 @@ pub(super) struct Suspicions {
     faulty: usize,
     /// The longest time after which an election is called: a leader's lease.
     election: Duration,
-    held: BTreeMap<u64, Held>,
+    held: BTreeMap<u64, StoredSuspicion>,
     calls: BTreeMap<u64, (u64, Instant)>,
     /// By term and leader.
     dropped: BTreeSet<(u64, u64)>,
@@ -119,7 +120,7 @@ impl Suspicions {
         if by == suspect || self.convicted.contains(&by) || !later {
             return false;
         }
-        self.held.insert(by, Held { suspect, term, bytes });
+        self.held.insert(by, StoredSuspicion { suspect, term, bytes });
         true
     }
 
@@ -148,13 +149,13 @@ impl Suspicions {
         term: u64,
         with_calls: bool,
         now: Instant,
-    ) -> Result<(), Doubt> {
+    ) -> Result<(), BanReason> {
         if self.convicted.contains(&leader) {
-            return Err(Doubt::Convicted);
+            return Err(BanReason::Convicted);
         }
         let found = self.against(leader, term, with_calls, now);
         if self.dropped.contains(&(term, leader)) {
-            return Err(Doubt::Suspected { found });
+            return Err(BanReason::Suspected { found });
         }
         if found <= self.faulty {
             self.led = Some(now);
@@ -167,7 +168,7 @@ impl Suspicions {
                 self.dropped.pop_first();
             }
         }
-        Err(Doubt::Suspected { found })
+        Err(BanReason::Suspected { found })
     }
 
     /// Whether the leader of this term would be refused. Changes nothing.
@@ -178,9 +179,9 @@ impl Suspicions {
     }
 
     /// Whether this member may be voted for.
-    pub(super) fn check_candidate(&self, candidate: u64, now: Instant) -> Result<(), Doubt> {
+    pub(super) fn check_candidate(&self, candidate: u64, now: Instant) -> Result<(), BanReason> {
         if self.convicted.contains(&candidate) {
-            return Err(Doubt::Convicted);
+            return Err(BanReason::Convicted);
         }
         if self.led.is_some_and(|led| now > led + self.election * LEADERLESS) {
             return Ok(());
@@ -188,7 +189,9 @@ impl Suspicions {
         let mut banned: Vec<_> = self.bans.iter().filter(|(_, ban)| now < ban.until).collect();
         banned.sort_by_key(|(member, ban)| (std::cmp::Reverse(ban.since), **member));
         let ban = banned.into_iter().take(self.faulty).find(|(member, _)| **member == candidate);
-        ban.map_or(Ok(()), |(_, ban)| Err(Doubt::Dropped { left: ban.until.saturating_duration_since(now) }))
+        ban.map_or(Ok(()), |(_, ban)| {
+            Err(BanReason::Dropped { left: ban.until.saturating_duration_since(now) })
+        })
     }
 
     /// How many leaders were dropped in all.
@@ -197,7 +200,7 @@ impl Suspicions {
     }
 
     /// Within what time a command must come about before its leader is suspected.
-    pub(super) fn patience(&self, now: Instant) -> Duration {
+    pub(super) fn progress_timeout(&self, now: Instant) -> Duration {
         self.election * ELECTIONS_PER_COMMAND * (1 << self.level_at(now)).min(MOST_ELECTIONS)
     }
 
@@ -265,10 +268,10 @@ mod tests {
         assert!(known.take(4, 3, 7, word(4, 7)));
         assert_eq!(known.check_leader(1, 7, true, now), Ok(()), "about another member");
         assert!(known.take(3, 1, 7, word(3, 7)));
-        assert_eq!(known.check_leader(1, 7, true, now), Err(Doubt::Suspected { found: 2 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 2 }));
         // Its authors go on to a later term, and still.
         assert!(known.take(3, 2, 8, word(3, 8)));
-        assert_eq!(known.check_leader(1, 7, true, now), Err(Doubt::Suspected { found: 1 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 1 }));
         assert_eq!(known.check_leader(1, 9, true, now), Ok(()), "elected anew");
         assert_eq!(known.since(8), [word(3, 8)]);
     }
@@ -283,8 +286,8 @@ mod tests {
         known.convict(BTreeSet::from([3]));
         assert_eq!(known.check_leader(1, 7, true, now), Ok(()));
         assert!(!known.take(3, 1, 9, word(3, 9)));
-        assert_eq!(known.check_leader(3, 9, true, now), Err(Doubt::Convicted));
-        assert_eq!(known.check_candidate(3, now), Err(Doubt::Convicted));
+        assert_eq!(known.check_leader(3, 9, true, now), Err(BanReason::Convicted));
+        assert_eq!(known.check_candidate(3, now), Err(BanReason::Convicted));
     }
 
     #[test]
@@ -296,7 +299,7 @@ mod tests {
         assert_eq!(known.check_leader(1, 7, true, now + ELECTION * FRESH * 2), Ok(()), "long ago");
         assert_eq!(known.check_leader(1, 7, false, now), Ok(()), "a leader knows whom it reaches");
         assert_eq!(known.check_leader(2, 7, true, now), Ok(()), "its own call does not count");
-        assert_eq!(known.check_leader(1, 7, true, now), Err(Doubt::Suspected { found: 2 }));
+        assert_eq!(known.check_leader(1, 7, true, now), Err(BanReason::Suspected { found: 2 }));
         let later = now + ELECTION * FRESH * 2;
         assert_eq!(known.check_leader(1, 7, true, later), Ok(()), "they hear it again");
         assert_eq!((known.drops(), known.check_candidate(1, later)), (0, Ok(())), "calls ban nobody");
@@ -322,7 +325,9 @@ mod tests {
         let mut bans = Vec::new();
         for term in 1..=7 {
             dropped(&mut known, 1, term, now);
-            let Err(Doubt::Dropped { left }) = known.check_candidate(1, now) else { panic!("it may lead") };
+            let Err(BanReason::Dropped { left }) = known.check_candidate(1, now) else {
+                panic!("it may lead")
+            };
             bans.push(left / ELECTION.as_secs() as u32);
             now += left;
             assert_eq!(known.check_candidate(1, now), Ok(()), "not for ever");
@@ -330,7 +335,11 @@ mod tests {
         assert_eq!(bans.iter().map(Duration::as_secs).collect::<Vec<_>>(), [20, 40, 80, 160, 320, 320, 320]);
         now += ELECTION * QUIET;
         dropped(&mut known, 1, 8, now);
-        assert_eq!(known.check_candidate(1, now), Err(Doubt::Dropped { left: ELECTION * BAN }), "long ago");
+        assert_eq!(
+            known.check_candidate(1, now),
+            Err(BanReason::Dropped { left: ELECTION * BAN }),
+            "long ago"
+        );
     }
 
     #[test]
@@ -348,7 +357,7 @@ mod tests {
         let (mut known, mut now) = of(1);
         let mut patience = Vec::new();
         for term in 1..=7 {
-            patience.push(known.patience(now).as_secs());
+            patience.push(known.progress_timeout(now).as_secs());
             dropped(&mut known, 1 + term % 3, term, now);
         }
         assert_eq!(patience, [3, 6, 12, 24, 48, 96, 96]);
@@ -357,7 +366,7 @@ mod tests {
         dropped(&mut known, 1, 9, now);
         assert_eq!(known.level_at(now), 4);
         now += ELECTION * QUIET * 5;
-        assert_eq!(known.patience(now), ELECTION * ELECTIONS_PER_COMMAND);
+        assert_eq!(known.progress_timeout(now), ELECTION * ELECTIONS_PER_COMMAND);
     }
 
     #[derive(Clone, Debug)]
@@ -379,7 +388,7 @@ mod tests {
         proptest::collection::vec(step, 0..200)
     }
 
-    fn take_step(known: &mut Suspicions, step: &Step, now: &mut Instant) -> Result<(), Doubt> {
+    fn take_step(known: &mut Suspicions, step: &Step, now: &mut Instant) -> Result<(), BanReason> {
         match *step {
             Step::Take(by, who, term) => drop(known.take(by, who, term, word(by, term))),
             Step::Call(by, term) => known.called(by, term, *now),
@@ -395,7 +404,7 @@ mod tests {
             let (mut known, mut now) = of(3);
             for step in &steps {
                 prop_assert_eq!(take_step(&mut known, step, &mut now), Ok(()));
-                prop_assert_eq!(known.patience(now), ELECTION * ELECTIONS_PER_COMMAND);
+                prop_assert_eq!(known.progress_timeout(now), ELECTION * ELECTIONS_PER_COMMAND);
             }
             prop_assert!(known.held.len() <= 3 && known.calls.len() <= 3);
         }
@@ -408,7 +417,7 @@ mod tests {
                 let may = |now| (1..=10).filter(|member| known.check_candidate(*member, now).is_ok()).count();
                 prop_assert!(may(now) >= 7, "no more than f are kept away");
                 prop_assert_eq!(may(now + ELECTION * BAN * (1 << MOST_BANS)), 10, "and none for ever");
-                prop_assert!(known.patience(now) <= ELECTION * ELECTIONS_PER_COMMAND * MOST_ELECTIONS);
+                prop_assert!(known.progress_timeout(now) <= ELECTION * ELECTIONS_PER_COMMAND * MOST_ELECTIONS);
                 prop_assert!(known.dropped.len() <= DROPPED && known.held.len() <= 10);
             }
         }

@@ -1,4 +1,4 @@
-//! The seam between Raft and the network: bytes to a member, and bytes back.
+//! The interface between Raft and the network: request and response as bytes.
 
 use std::future::Future;
 
@@ -15,7 +15,7 @@ pub enum Error {
     #[error("refused: {0}")]
     Refused(String),
     /// It does not know the question: its version is an earlier one.
-    #[error("the member's version does not know this question")]
+    #[error("the member's version does not support this call")]
     Unsupported,
 }
 

@@ -1,27 +1,26 @@
-//! Trials: whether the leader brings about what it is given.
+//! Leader probes: checks that the leader commits what it is sent.
 //!
 //! # Specification
 //!
-//! A leader may send heartbeats and order nothing, or nothing of some clients, or say what is not so. Whoever leads is
-//! measured by what comes about: a command that holds is to be certified here within the
-//! [patience](consensus::Handle::patience), or to be refused for a reason that this node finds itself (`settles`).
+//! A leader may send heartbeats but commit nothing, censor some clients, or give false answers. So it is judged by its
+//! progress: within the [progress timeout](consensus::Handle::progress_timeout), a valid command must get its quorum
+//! certificate, or be rejected for a reason that this server can confirm (`settles`).
 //!
-//! - That time runs only while this process does, and only for the oldest pending command ([`super::progress`]).
-//! - When half of that time has passed for a command of its own, the contact begins a trial, and asks the other members for one:
-//!   suspicions of `f + 1` are needed, and each suspects on its own evidence only.
-//! - In a trial a member checks the command, hands it to the leader again and again, and when its patience is over suspects the
-//!   leader, if that has been the same for all that time, and does not send it a snapshot that it lacks
-//!   ([`suspect`](consensus::Handle::suspect)).
-//! - A trial ends with the certificate or the reason, or after `LONGEST` times the patience. A client that went away
-//!   does not end it.
-//! - A member has `EACH` trials under way for each that asks, and for an exchange and verdict one of its own and one that others asked
-//!   for.
+//! - The timer runs only while this process does, and only for the oldest pending command ([`super::progress_timers`]).
+//! - After half of the timeout, the server that received the command starts a probe and asks the other members to do so
+//!   too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
+//! - During a probe a member validates the command and keeps resubmitting it. At the timeout it suspects the leader,
+//!   unless the leader has changed or is sending it a snapshot that it needs ([`suspect`](consensus::Handle::suspect)).
+//! - A probe ends with the certificate or the confirmed rejection, or after `LONGEST` timeouts. It continues if the
+//!   client disconnects.
+//! - A member runs at most `EACH` probes per requester, and per exchange and verdict one of its own and one requested
+//!   by others.
 //!
 //! # Guarantees
 //!
-//! A leader that does nothing is suspected by all, whichever of them was asked (e2e test
-//! `a_leader_that_does_nothing_is_replaced`). Who asks for a trial brings about no more than that: a command that does not hold is
-//! not tried, and what the leader orders, or rightly refuses, is no evidence against it (test
+//! All members suspect a leader that does nothing, whichever of them received the request (e2e test
+//! `a_leader_that_does_nothing_is_replaced`). Requesting a probe achieves nothing else: invalid commands are not
+//! probed, and a commit or a justified rejection does not count against the leader (test
 //! `a_leaders_word_ends_a_trial_only_where_this_node_sees_the_same`).
 
 use std::sync::Arc;
@@ -37,9 +36,9 @@ use fairpost_proto::level::Level;
 use fairpost_proto::view::View;
 use tracing::debug;
 
-use super::Contact;
-use super::progress::Timer;
-use crate::ceremony::leader::{self, LONGEST, RETRY};
+use super::RequestCoordinator;
+use super::progress_timers::Timer;
+use crate::ceremony::leader_timeout::{self, LONGEST, RETRY};
 use crate::consensus;
 use crate::host::{clock, running_time};
 use crate::members::MemberClients;
@@ -47,18 +46,18 @@ use crate::members::MemberClients;
 /// How many trials may be under way for each member.
 const EACH: usize = 4;
 
-pub type Trials = leader::Trials<u16, Key, EACH>;
+pub type LeaderProbes = leader_timeout::ProbeSet<u16, Key, EACH>;
 
 /// What a trial is about, and whether the command is this node's own. A trial that another asked for does not stand in for that of an own
 /// command, which asks the others: else a leader could forestall it.
 type Key = (ExchangeId, Verdict, bool);
 
-impl Trials {
+impl LeaderProbes {
     /// Begins a trial for a command of this node's own, and asks the others for one, once the command has been the oldest
     /// for half the patience. It was submitted that long ago, while this node `followed` that leader.
     pub(super) fn begin(
         &self,
-        contact: &Contact,
+        contact: &RequestCoordinator,
         exchange: ExchangeId,
         demand: &Demand,
         timer: Timer,
@@ -67,7 +66,7 @@ impl Trials {
         let Ok(own) = u16::try_from(contact.consensus.id()) else { return };
         let (contact, demand) = (contact.clone(), demand.clone());
         tokio::spawn(async move {
-            let half = contact.consensus.patience() / 2;
+            let half = contact.consensus.progress_timeout() / 2;
             let is_oldest = timer.run(|was_restarted| running_time::sleep(half * was_restarted.into()));
             tokio::select! {
                 biased;
@@ -86,7 +85,7 @@ impl Trials {
     /// Begins a trial for `member`, if the command holds.
     pub(crate) fn asked(
         &self,
-        contact: &Contact,
+        contact: &RequestCoordinator,
         member: u16,
         demand: Demand,
     ) -> Result<(), evidence::Error> {
@@ -107,7 +106,7 @@ impl Trials {
 
     fn start(
         &self,
-        contact: &Contact,
+        contact: &RequestCoordinator,
         member: u16,
         (exchange, demand): (ExchangeId, Demand),
         (timer, waited): (Timer, Duration),
@@ -119,18 +118,18 @@ impl Trials {
         let contact = contact.clone();
         tokio::spawn(async move {
             let (_place, _running, _waits) = (place, running, contact.waiting.enter());
-            debug!(%exchange, member, "the leader is on trial");
+            debug!(%exchange, member, "a request is slow: probing whether the leader makes progress");
             let consensus = &contact.consensus;
             let timed = timer.run(|was_restarted| async move {
                 tokio::select! {
-                    () = leader::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
-                    () = running_time::sleep(consensus.patience() * LONGEST) => {}
+                    () = leader_timeout::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
+                    () = running_time::sleep(consensus.progress_timeout() * LONGEST) => {}
                 }
             });
             let ended = async {
                 tokio::select! {
                     _ = contact.witness.certified(&exchange) => {}
-                    () = hand_in(&contact, &demand) => {}
+                    () = submit_with_retry(&contact, &demand) => {}
                     () = timed => {}
                 }
             };
@@ -140,14 +139,14 @@ impl Trials {
 }
 
 /// Hands the command in until it is refused for a reason, or this epoch takes it no more.
-async fn hand_in(contact: &Contact, demand: &Demand) {
+async fn submit_with_retry(contact: &RequestCoordinator, demand: &Demand) {
     let command = Command::Party(demand.clone());
-    while !contact.ledger.tenure().turns_away(&demand.nro) {
-        match contact.hand_in(&command).await {
+    while !contact.ledger.tenure().rejects(&demand.nro) {
+        match contact.submit_command(&command).await {
             Ok(result) if contact.settles(&result, demand) => return,
             // The certificate will show whether that is so; it takes a moment.
             Ok(result) if result.kind() == Kind::Decided => {
-                tokio::time::sleep(contact.consensus.patience()).await;
+                tokio::time::sleep(contact.consensus.progress_timeout()).await;
             }
             _ => tokio::time::sleep(RETRY).await,
         }
@@ -188,7 +187,7 @@ fn check(level: Level, view: &View, demand: &Demand, at: Timestamp) -> Result<Ex
 /// Passes suspicions on to the other members as this node hears of them, and again, ever more seldom: some may have missed them.
 pub async fn pass_on(consensus: consensus::Handle, peers: Arc<MemberClients>) {
     let tell = |suspicions| peers.suspect(SuspectRequest { suspicions, command: Vec::new() });
-    leader::pass_on(consensus, tell).await;
+    leader_timeout::pass_on(consensus, tell).await;
 }
 
 #[cfg(test)]

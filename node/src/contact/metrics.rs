@@ -1,4 +1,4 @@
-//! What becomes of parties' requests, and how fast.
+//! Metrics of the outcomes and latency of parties' requests.
 
 use std::time::Duration;
 
@@ -9,17 +9,20 @@ use metrics::{Counter, counter, describe_counter, describe_gauge, describe_histo
 const STAGES: [&str; 4] = ["admit", "order", "finish", "whole"];
 
 pub(crate) fn describe() {
-    describe_counter!("fairpost_verdicts_total", "Verdicts that this node has answered with, by verdict.");
+    describe_counter!(
+        "fairpost_verdicts_total",
+        "Verdicts that this server has returned to clients, by verdict."
+    );
     Verdict::ALL.into_iter().for_each(|verdict| verdicts(verdict).absolute(0));
     describe_gauge!(
         "fairpost_shares_missing",
-        "Requests at this node that wait because too few members have given a share."
+        "Requests on this server that are waiting because too few members have given a signature share."
     );
     gauge!("fairpost_shares_missing").set(0.0);
     describe_histogram!(
         "fairpost_release_seconds",
         metrics::Unit::Seconds,
-        "Time from a request to its answer, by stage: admit, order, finish, and the whole of a new verdict."
+        "Request latency by stage: admit, order, finish, and the total for a new verdict."
     );
     for stage in STAGES {
         let _ = histogram!("fairpost_release_seconds", "stage" => stage);
@@ -35,9 +38,9 @@ pub(super) fn stage(stage: &'static str, took: Duration) {
 }
 
 /// Counts a request as one that lacks shares, as long as this lives.
-pub(super) struct Missing(metrics::Gauge);
+pub(super) struct MissingSharesGuard(metrics::Gauge);
 
-impl Missing {
+impl MissingSharesGuard {
     pub(super) fn begin() -> Self {
         // The same gauge goes down again, also if another epoch's is shown by then.
         let missing = gauge!("fairpost_shares_missing");
@@ -46,7 +49,7 @@ impl Missing {
     }
 }
 
-impl Drop for Missing {
+impl Drop for MissingSharesGuard {
     fn drop(&mut self) {
         self.0.decrement(1.0);
     }

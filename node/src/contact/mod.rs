@@ -1,14 +1,17 @@
-//! The contact: takes a party's request through the cluster, whichever node it came to.
+//! The request coordinator. The server that a client contacts drives its request through the cluster.
 //!
 //! # Specification
 //!
-//! admit (check all that persons signed) → order (by the leader, here or elsewhere, again until it is in the ledger) →
-//! finish (wait for the certificate, collect shares, combine). A verdict that stands already goes straight to the end.
-//! Every step may be done again, so a request may be asked again after any failure, here or at another node.
+//! 1. **Admit:** verify everything that the parties signed.
+//! 2. **Order:** submit the command to the leader, and retry until it is in the ledger.
+//! 3. **Finish:** wait for the quorum certificate, collect signature shares, and combine them into the token.
+//!
+//! An exchange that already has a verdict goes straight to the last step. Every step is idempotent, so a client may
+//! retry after any failure, on any server.
 
 pub mod leader_probes;
 pub(crate) mod metrics;
-pub mod progress;
+pub mod progress_timers;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,18 +31,18 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::{Instrument as _, debug};
 
-use self::leader_probes::{Trials, settles};
+use self::leader_probes::{LeaderProbes, settles};
 use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::Drain;
-use crate::host::spans::step;
-use crate::ledger::{Exchange, Exchanges as _, Stage, revoked};
+use crate::host::trace_spans::step;
+use crate::ledger::{Exchange, Exchanges as _, HandoverStage, revoked};
 use crate::members::{MemberClients, error};
-use crate::recovery::fork::Orders;
-use crate::recovery::healing::Waiting;
+use crate::recovery::fork::Resubmitter;
+use crate::recovery::log_reset::PendingCommands;
 use crate::store::{Ledger, VerifiedToken};
-use crate::witness::collect::{self, Collector};
-use crate::witness::rounds::{self, Lead};
+use crate::witness::collect_shares::{self, Collector};
+use crate::witness::rounds::{self, LeaderAccess};
 use crate::{space, witness};
 
 /// How long to wait before a command is handed in again, when there is no leader to hand it to.
@@ -68,7 +71,7 @@ impl Party {
 }
 
 /// A party's request whose signatures hold.
-pub struct Admitted {
+pub struct VerifiedRequest {
     pub exchange: ExchangeId,
     pub nro: Signed<Nro>,
     pub party: Party,
@@ -84,7 +87,7 @@ pub fn admit(
     signed: &[u8],
     nro: &[u8],
     evidence: Option<&[u8]>,
-) -> Result<Admitted, Status> {
+) -> Result<VerifiedRequest, Status> {
     let now = clock::now();
     let nro =
         evidence::check_nro_at(level, view, nro, now).map_err(|fault| error::evidence("nro", &fault))?;
@@ -92,11 +95,11 @@ pub fn admit(
         request::check(view, method, signed, &nro, evidence, now).map_err(|fault| error::request(&fault))?;
     let party = Party::of(view, &request, &nro, now);
     let signer = request.signer().leaf_key().key_id();
-    Ok(Admitted { exchange: nro.payload().terms.exchange(), nro, party, signer, now })
+    Ok(VerifiedRequest { exchange: nro.payload().terms.exchange(), nro, party, signer, now })
 }
 
 #[derive(Clone)]
-pub struct Contact {
+pub struct RequestCoordinator {
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub consensus: consensus::Handle,
@@ -107,16 +110,16 @@ pub struct Contact {
     /// Hears of exchanges for which too few give their shares.
     pub rounds: rounds::Handle,
     /// Has the leader suspected that brings nothing about.
-    pub trials: Trials,
-    pub timers: progress::Timers,
+    pub trials: LeaderProbes,
+    pub timers: progress_timers::Timers,
     /// Whether parties' requests are taken.
     pub drain: Drain,
     pub space: space::Handle,
     /// Counts the commands that wait to be ordered.
-    pub waiting: Waiting,
+    pub waiting: PendingCommands,
 }
 
-impl Contact {
+impl RequestCoordinator {
     /// Checks who asks, and the NRO. `evidence` is what came with the request, if anything.
     pub fn admit(
         &self,
@@ -124,7 +127,7 @@ impl Contact {
         signed: &[u8],
         nro: &[u8],
         evidence: Option<&[u8]>,
-    ) -> Result<Admitted, Status> {
+    ) -> Result<VerifiedRequest, Status> {
         let started = Instant::now();
         let admitted = admit(&self.view, self.ledger.level(&self.view), method, signed, nro, evidence)?;
         metrics::stage("admit", started.elapsed());
@@ -134,7 +137,7 @@ impl Contact {
     /// What to have ordered for a verdict, once the evidence for it holds.
     pub fn demand(
         &self,
-        admitted: &Admitted,
+        admitted: &VerifiedRequest,
         verdict: Verdict,
         evidence: Option<Vec<u8>>,
     ) -> Result<Demand, Status> {
@@ -145,7 +148,7 @@ impl Contact {
             revoked(&self.ledger, &[], verdict, nro, evidence.as_deref()).map_err(error::internal)?;
         if let Some(certificate) = revoked {
             let message =
-                format!("certificate {certificate} was revoked: nothing new counts that it vouches for");
+                format!("certificate {certificate} was revoked: new requests that rely on it are rejected");
             return Err(error::bad_field("evidence", "certificate", message));
         }
         Ok(Demand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
@@ -154,7 +157,7 @@ impl Contact {
     /// Brings about a verdict, for which [`Self::demand`] found the evidence to hold, or finds the one that stands.
     pub async fn decide(
         &self,
-        admitted: &Admitted,
+        admitted: &VerifiedRequest,
         demand: &Demand,
     ) -> Result<(Exchange, VerifiedToken), Status> {
         if self.stands(&admitted.exchange)? {
@@ -174,7 +177,7 @@ impl Contact {
             metrics::stage("whole", whole.elapsed());
             Ok(finished)
         });
-        let (followed, half) = (self.consensus.followed(), self.consensus.patience() / 2);
+        let (followed, half) = (self.consensus.followed(), self.consensus.progress_timeout() / 2);
         if let Ok(done) = tokio::time::timeout(half, &mut work).await {
             return done;
         }
@@ -196,20 +199,20 @@ impl Contact {
         let signed = self.witness.voted().map_err(error::internal)?;
         if applied < signed {
             let message =
-                format!("the ledger is at entry {applied} of {signed}, and catches up; ask another");
+                format!("this server is catching up (at entry {applied} of {signed}); try another server");
             return Err(error::unavailable(message));
         }
         Ok(())
     }
 
     /// Whether deadline and grace have passed, by this node's clock.
-    pub fn is_due(&self, admitted: &Admitted) -> bool {
+    pub fn is_due(&self, admitted: &VerifiedRequest) -> bool {
         let expires = admitted.nro.payload().terms.expires;
         admitted.now >= expires.plus(self.view.parameters().grace)
     }
 
     /// Rejects a receipt here that every node would reject later, and keeps when a late one was first seen.
-    pub async fn check_time(&self, admitted: &Admitted, demand: &Demand) -> Result<(), Status> {
+    pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &Demand) -> Result<(), Status> {
         if demand.verdict != Verdict::Released {
             return Ok(());
         }
@@ -243,13 +246,15 @@ impl Contact {
             if exchange.map(|exchange| self.stands(exchange)).transpose()? == Some(true) {
                 return Ok(());
             }
-            if self.ledger.tenure().turns_away(&demand.nro) {
-                return Err(error::unavailable("this exchange is being handed to the next epoch: ask again"));
+            if self.ledger.tenure().rejects(&demand.nro) {
+                return Err(error::unavailable(
+                    "a reconfiguration is moving this exchange to the new members: retry",
+                ));
             }
-            let result = match self.hand_in(&command).await {
+            let result = match self.submit_command(&command).await {
                 Ok(result) => result,
                 Err(problem) => {
-                    debug!(problem, "a command was not ordered; it is handed in again");
+                    debug!(problem, "failed to commit a command; retrying");
                     self.consensus.leader_changed(RETRY).await;
                     continue;
                 }
@@ -257,7 +262,7 @@ impl Contact {
             let time = Timestamp::from_millis(result.time_millis).unwrap_or(Timestamp::EPOCH);
             let refuses = matches!(result.kind(), Kind::TooLate | Kind::TooEarly | Kind::Invalid);
             if refuses && !self.settles(&result, demand) {
-                debug!(?result, "the leader refuses a command that holds; it is handed in again");
+                debug!(?result, "the leader rejected a valid command; retrying");
                 tokio::time::sleep(RETRY).await;
                 continue;
             }
@@ -286,7 +291,7 @@ impl Contact {
             || settles(self.ledger.level(&self.view), &self.view, result, demand, clock::now())
     }
 
-    pub(crate) async fn hand_in(&self, command: &Command) -> Result<CommandResult, String> {
+    pub(crate) async fn submit_command(&self, command: &Command) -> Result<CommandResult, String> {
         let results = match self.sequencer.order(vec![command.clone()]).await {
             Ok(results) => results,
             Err(sequencer::Error::NotLeader { leader: Some(leader) }) => {
@@ -295,7 +300,7 @@ impl Contact {
                     |now: &Option<Leader>| now.as_ref().is_some_and(|now| now.id != u64::from(leader));
                 return tokio::select! {
                     result = self.peers.forward(leader, command) => result,
-                    _ = leads.wait_for(is_other) => Err("another node leads by now".to_owned()),
+                    _ = leads.wait_for(is_other) => Err("the leader has changed".to_owned()),
                 };
             }
             Err(other) => return Err(other.to_string()),
@@ -317,10 +322,11 @@ impl Contact {
         let started = Instant::now();
         let mut missing = None;
         loop {
-            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, Stage::Frozen));
+            let frozen = self.ledger.tenure().reached(|stage| matches!(stage, HandoverStage::Frozen));
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, since) => token,
-                () = frozen => return Err(error::unavailable("the next epoch decides this exchange: ask again")),
+                () = frozen => return Err(error::unavailable("a reconfiguration has moved this exchange to the next \
+                    epoch: retry")),
             };
             match token {
                 Ok((exchange, token)) => {
@@ -328,10 +334,10 @@ impl Contact {
                     metrics::verdicts(exchange.leaf.verdict).increment(1);
                     return Ok((exchange, token));
                 }
-                Err(collect::Error::TooFew { needed, found }) => {
-                    debug!(%exchange, needed, found, "too few shares; asking again");
+                Err(collect_shares::Error::TooFew { needed, found }) => {
+                    debug!(%exchange, needed, found, "too few signature shares; retrying");
                     self.rounds.stuck(*exchange);
-                    missing.get_or_insert_with(metrics::Missing::begin);
+                    missing.get_or_insert_with(metrics::MissingSharesGuard::begin);
                     tokio::time::sleep(RETRY).await;
                 }
                 Err(other) => return Err(error::internal(&other)),
@@ -340,7 +346,7 @@ impl Contact {
     }
 }
 
-impl Lead for Contact {
+impl LeaderAccess for RequestCoordinator {
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         Some(self.consensus.watch_entries())
     }
@@ -352,7 +358,7 @@ impl Lead for Contact {
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {
-            let result = contact.hand_in(&command).await?;
+            let result = contact.submit_command(&command).await?;
             match result.kind() {
                 Kind::Decided => Ok(()),
                 other => Err(format!("{other:?}: {}", result.reason)),
@@ -361,7 +367,7 @@ impl Lead for Contact {
     }
 }
 
-impl Orders for Contact {
+impl Resubmitter for RequestCoordinator {
     fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {
@@ -386,6 +392,6 @@ impl Orders for Contact {
     }
 
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
-        Lead::order(self, command)
+        LeaderAccess::order(self, command)
     }
 }

@@ -1,4 +1,5 @@
-//! A member that stays hands its epoch's revocations on to its next server: the operator who led the change may be gone, or revoke later.
+//! A continuing member forwards its epoch's revocations to the next epoch, because the operator who ran the
+//! reconfiguration may be gone, or may revoke later.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use fairpost_proto::view::View;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::member::timed;
-use super::waiting::{Pauses, persist};
+use super::backoff::{Backoff, persist};
+use super::change_driver::timed;
 use crate::ledger::Exchanges as _;
 use crate::members::calls::{connect, for_epoch};
 use crate::store::{self, Ledger};
@@ -22,7 +23,7 @@ use crate::store::{self, Ledger};
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Hands on each revocation that the ledger has or gets, for as long as it is polled.
-pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credentials: &Credentials) {
+pub(super) async fn forward_revocations(ledger: &Ledger, next: &View, own: KeyId, credentials: &Credentials) {
     let server = next.member_by_key(own).and_then(|(_, member)| connect(member, credentials).ok());
     let Some(mut server) = server.map(|server| AdminClient::new(for_epoch(server, next.epoch()))) else {
         return;
@@ -35,12 +36,12 @@ pub(super) async fn hand_on(ledger: &Ledger, next: &View, own: KeyId, credential
             if let Err(problem) =
                 ApprovedRevocation::parse(&revocation).and_then(|approved| approved.agreed(next))
             {
-                warn!(%problem, "a certificate has to be revoked again: the next epoch has other operators or authorities");
+                warn!(%problem, "a certificate must be revoked again: the next epoch has different operators or CAs");
                 continue;
             }
-            let (request, pauses) = (RevokeCertificateRequest { revocation }, Pauses::new());
+            let (request, pauses) = (RevokeCertificateRequest { revocation }, Backoff::new());
             while let Err(status) = server.revoke_certificate(timed(request.clone())).await {
-                debug!(%status, "the next server has not taken a revocation yet");
+                debug!(%status, "the next epoch has not accepted a certificate revocation yet");
                 pauses.pause().await;
             }
         }

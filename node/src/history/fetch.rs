@@ -19,7 +19,7 @@ use super::plan::Source;
 use super::{Error, Handle, Peer};
 use crate::host::{background, clock};
 use crate::members::calls::within;
-use crate::store::{self, Append, Completeness, LoggedEntry};
+use crate::store::{self, AppendMode, Completeness, LoggedEntry};
 
 /// How long a source may take to answer, and how many bytes a second it must send beyond that.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ fn invalid(problem: impl ToString) -> Error {
 }
 
 /// One epoch from one member.
-pub(super) struct Fetch<'a> {
+pub(super) struct EpochFetch<'a> {
     pub(super) history: &'a Handle,
     pub(super) store: store::History,
     pub(super) trust: Arc<Trust>,
@@ -43,7 +43,7 @@ pub(super) struct Fetch<'a> {
     pub(super) source: Source,
 }
 
-impl Fetch<'_> {
+impl EpochFetch<'_> {
     /// Succeeds only if this member then has all that the source has offered.
     pub(super) async fn run(&self) -> Result<(), Error> {
         let (epoch, own) = (self.view.epoch(), self.store.state(self.view.epoch()));
@@ -61,7 +61,7 @@ impl Fetch<'_> {
             self.records().await?;
         }
         if !self.has_all() {
-            return Err(invalid("it has fewer verdicts or proofs than it says"));
+            return Err(invalid("it sent fewer verdicts or proofs than it announced"));
         }
         Ok(self.store.finish(epoch, self.source.completeness.max(own.completeness))?)
     }
@@ -98,7 +98,7 @@ impl Fetch<'_> {
             return Err(invalid("its log has no header"));
         };
         if (header.epoch, header.sequence) != (epoch, after) {
-            return Err(invalid("it sends another log than was asked for"));
+            return Err(invalid("it sent a different log than the one requested"));
         }
         Verifier::new(header.clone(), &self.trust, 0).map_err(invalid)?;
         if self.store.frontier(epoch, after)?.as_ref() != Some(&header.log) {
@@ -124,8 +124,9 @@ impl Fetch<'_> {
     async fn put(&self, origin: Option<String>, entries: Vec<LoggedEntry>) -> Result<bool, Error> {
         self.history.check_room()?;
         let (store, view) = (self.store.clone(), self.view.clone());
-        let put =
-            move || store.put_entries(&view, origin.as_deref().map_or(Append::No, Append::From), entries);
+        let put = move || {
+            store.put_entries(&view, origin.as_deref().map_or(AppendMode::No, AppendMode::From), entries)
+        };
         Ok(background::spawn_for(self.offer.verdicts, put).await??)
     }
 
@@ -170,7 +171,7 @@ fn verify_records(view: &View, page: &[Vec<u8>]) -> Result<Vec<VerdictRecord>, E
         page.iter().map(|bytes| VerdictRecord::parse(bytes)).collect::<Result<_, _>>().map_err(invalid)?;
     let tokens = records.iter().map(|record| record.verify_except_token(view, clock::now()));
     if !view.public_key().verify_batch(&tokens.collect::<Result<Vec<_>, _>>().map_err(invalid)?, &mut OsRng) {
-        return Err(invalid("a token is not the cluster's"));
+        return Err(invalid("a token is not signed with the cluster's key"));
     }
     Ok(records)
 }
@@ -248,7 +249,7 @@ impl Batch {
             let mut kept = Vec::new();
             for bytes in encoded {
                 let Record::Kept(leaf) = Record::parse(&bytes).map_err(invalid)? else {
-                    return Err(invalid("expected what is kept of a leaf"));
+                    return Err(invalid("expected the stored evidence of a log leaf"));
                 };
                 verifier.take(Record::Kept(leaf.clone()), &mut tokens);
                 kept.push(leaf.into());

@@ -1,20 +1,20 @@
-//! Every member holds what all past epochs have decided, in its [history store](store::History).
+//! Replicates the verdicts of all past epochs to every member's [history store](store::History).
 //!
 //! # Specification
 //!
 //! | task | file |
 //! |---|---|
-//! | ask the other members what they hold, and learn the newest view | `peers` |
-//! | copy an epoch from this member's own ledger once it has handed over, or from an archive of 0.1.0-2 | `local` |
-//! | choose a member that holds more of an epoch than this one | `plan` |
-//! | fetch from it, and verify what comes | `fetch` |
-//! | run these, and drop statements after the retention period | `service` |
+//! | ask the other members which epochs they have, and learn the newest view | `peers` |
+//! | copy an epoch from this member's own ledger after the handover, or from an archive of 0.1.0-2 | `local` |
+//! | choose a member with a more complete copy of an epoch | `plan` |
+//! | fetch from it, and verify the data | `fetch` |
+//! | run these tasks, and delete signed statements after the retention period | `service` |
 //!
 //! # Guarantees
 //!
-//! - Nothing from another member is stored before it is verified (e2e test `a_byzantine_source_cannot_spoil_history`).
-//! - A member ends up with as many verdicts and proofs as any honest member that it reaches.
-//! - An epoch may retire only when a quorum of the current members holds it, and this member has copied its own
+//! - Data from another member is verified before it is stored (e2e test `a_byzantine_source_cannot_spoil_history`).
+//! - A member eventually has as many verdicts and proofs as any honest member that it can reach.
+//! - An epoch may retire only when a quorum of the current members has a copy, and this member has copied its own
 //!   ledger ([`Handle::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
 
 mod fetch;
@@ -42,7 +42,7 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::epochs::layout::remove;
-use crate::store::{self, Archive, Completeness, Memory};
+use crate::store::{self, Archive, Completeness, MemoryBudget};
 pub use local::LocalEpoch;
 pub(crate) use local::{entry_of, kept_of};
 pub use peers::Peer;
@@ -60,7 +60,7 @@ pub enum Error {
     #[error(transparent)]
     Witness(#[from] crate::witness::Error),
     #[error(transparent)]
-    Files(#[from] crate::epochs::known::Error),
+    Files(#[from] crate::epochs::epoch_files::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("{}", .0.message())]
@@ -74,7 +74,7 @@ pub enum Error {
 pub struct Options {
     /// The member's first data directory.
     pub data: PathBuf,
-    pub memory: Memory,
+    pub memory: MemoryBudget,
     pub key: KeyId,
     pub credentials: Credentials,
     pub newest: watch::Sender<Arc<Trust>>,
@@ -118,7 +118,7 @@ impl Handle {
         let opened = store::History::path(data).exists().then(|| store::History::open(data, memory));
         let store = match opened.transpose() {
             Err(problem @ (store::Error::Corrupt { .. } | store::Error::Failed { .. })) => {
-                error!(%problem, "the history store is damaged, and is fetched again from the other members");
+                error!(%problem, "the history store is damaged; fetching it again from the other members");
                 set_aside(data)?;
                 None
             }
@@ -242,7 +242,8 @@ impl Handle {
         if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
             && !self.0.is_damaged.swap(true, Ordering::Relaxed)
         {
-            error!(%error, "the history store is damaged; it is fetched again if the other members hold everything");
+            error!(%error, "the history store is damaged; it will be fetched again if the other members have a \
+                complete copy");
         }
     }
 
@@ -360,7 +361,7 @@ fn set_aside(data: &Path) -> io::Result<()> {
     if store.exists() {
         remove(&aside)?;
         fs::rename(&store, &aside)?;
-        info!(path = %aside.display(), "the damaged history store stays there until all epochs are fetched again");
+        info!(path = %aside.display(), "keeping the damaged history store until all epochs are fetched again");
     }
     remove(&data.join(DAMAGE_MARKER))
 }

@@ -1,19 +1,19 @@
-//! The file that a share lies in.
+//! The key share file.
 //!
-//! Only the share itself is encrypted. Cluster, epoch, member and witness store stay legible, because a node must know whether it
-//! has the right file before anybody types a passphrase.
+//! Only the share itself is encrypted. Cluster, epoch, member and witness store stay readable, so that the server can
+//! check that it has the right file before anybody enters a passphrase.
 //!
 //! # Guarantees
 //!
-//! - It is readable by its owner only, or it is not used ([`super::secret_file`]).
-//! - It is bound to one witness store before its first signature, and the binding is on disk before it is used. Whoever encrypts the share at
-//!   the same time leaves it bound (`a_share_that_is_bound_while_it_is_encrypted_is_both`).
-//! - Where it is encrypted, the file and the node's memory have it in clear only while it is open
-//!   (`a_share_is_encrypted_opened_and_forgotten`).
-//! - What is replaced is overwritten before its place is given back (`nothing_is_left_of_a_share_in_clear_once_it_is_encrypted`).
-//! - What a crash leaves beside it while it is written is destroyed when the node starts, and when the share is encrypted
-//!   ([`ShareFile::sweep`]; `what_a_crash_has_left_of_a_share_goes_when_it_is_encrypted`).
-//! - That never destroys the share itself: the file is whole (`what_a_crash_has_left_beside_a_damaged_share_stays`).
+//! - It is used only if nobody but its owner can read it ([`super::secret_file`]).
+//! - It is durably bound to one witness store before its first signature. Encrypting it concurrently preserves the
+//!   binding (`a_share_that_is_bound_while_it_is_encrypted_is_both`).
+//! - An encrypted share exists in plaintext only while it is unlocked (`a_share_is_encrypted_opened_and_forgotten`).
+//! - Replaced content is overwritten before its space is freed
+//!   (`nothing_is_left_of_a_share_in_clear_once_it_is_encrypted`).
+//! - Temporary files left by a crash are destroyed at start-up, and when the share is encrypted ([`ShareFile::sweep`];
+//!   `what_a_crash_has_left_of_a_share_goes_when_it_is_encrypted`).
+//! - They are kept if the share file itself is damaged (`what_a_crash_has_left_beside_a_damaged_share_stays`).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use zeroize::{Zeroize as _, Zeroizing};
 
 use super::passphrase::{self, Passphrase};
 use super::secret_file::{lock, read_private, sweep, write_private};
-use super::{Held, KeySource};
+use super::{KeySource, ShareAvailability};
 use crate::config::credential;
 
 #[derive(Debug, thiserror::Error)]
@@ -37,40 +37,40 @@ pub enum Error {
     #[error("the file {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     #[error(
-        "the file {path} has mode {mode:04o}; it holds a secret: run `chmod 0600` on it. Where a platform sets \
-         the mode, close it to others and put the id of its group into FAIRPOST_SECRETS_GROUP"
+        "the file {path} has mode {mode:04o}, but it contains a secret: run `chmod 0600` on it. If the platform sets \
+         the mode, remove access for others and set FAIRPOST_SECRETS_GROUP to the file's group ID"
     )]
     Mode { path: PathBuf, mode: u32 },
-    #[error("the file {path} has more than {most} bytes, which is more than any that belongs there")]
+    #[error("the file {path} is too large: the limit is {most} bytes")]
     TooLarge { path: PathBuf, most: u64 },
     #[error("the share file {path}: {problem}")]
     Malformed { path: PathBuf, problem: String },
-    #[error("the share file {path} is of cluster {found}, and this node's is {expected}")]
+    #[error("the share file {path} belongs to cluster {found}, but this server's is {expected}")]
     Cluster { path: PathBuf, expected: ClusterId, found: String },
     #[error("the share file {path} is for member {found} in epoch {epoch}, and this is {expected}")]
     Member { path: PathBuf, expected: String, found: String, epoch: u32 },
     #[error(
-        "the data folder {data} is empty, and the share in {share} has been in use with the databases that were there: is the disk \
-         mounted? If the data are lost for good, so is this node: do not start it without them \
+        "the data directory {data} is empty, but the key share in {share} was already used with databases there: is \
+         the disk mounted? If the data is permanently lost, replace this server: do not start it without its data \
          (docs/incidents.md#a-dead-server)"
     )]
     NoData { data: PathBuf, share: PathBuf },
-    #[error("this node has no share: the key was made without it")]
+    #[error("this server has no key share: the cluster key was generated without it")]
     NoShare,
-    #[error("the share in {path} is encrypted; a passphrase opens it: `fairpostctl share open`")]
+    #[error("the key share in {path} is encrypted; unlock it with `fairpostctl share open`")]
     Encrypted { path: PathBuf },
-    #[error("the share in {path} is erased: its epoch is over")]
+    #[error("the key share in {path} is erased: its epoch is over")]
     Erased { path: PathBuf },
-    #[error("the share in {path} is not encrypted: it needs no passphrase")]
+    #[error("the key share in {path} is not encrypted: it needs no passphrase")]
     NotEncrypted { path: PathBuf },
     #[error("{path}: {source}")]
     Passphrase { path: PathBuf, source: passphrase::Error },
     #[error(
-        "the share {path} is a credential, which the node can't write, and it is not bound to a witness database yet: let `share` \
-         name a file until the node has run with it once, and make the credential of that file"
+        "the key share {path} is a read-only systemd credential, and is not bound to a witness database yet: point \
+         `share` at a file, run the server once, then create the credential from that file"
     )]
     Credential { path: PathBuf },
-    #[error("the share in {path} does not match the cluster's public commitment: restore the right file")]
+    #[error("the key share in {path} does not match the cluster's public commitment: restore the right file")]
     Mismatch { path: PathBuf },
 }
 
@@ -312,9 +312,9 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
             Content::Encrypted(encrypted.map_err(|_| malformed(problem.into()))?)
         }
         (3, None, None) => Content::Erased,
-        (1, ..) => return Err(malformed("format 1 has `share`, and no `encrypted_share`".into())),
-        (2, ..) => return Err(malformed("format 2 has `encrypted_share`, and no `share`".into())),
-        (3, ..) => return Err(malformed("format 3 is what is left of an erased share, and has none".into())),
+        (1, ..) => return Err(malformed("format 1 requires `share`, and no `encrypted_share`".into())),
+        (2, ..) => return Err(malformed("format 2 requires `encrypted_share`, and no `share`".into())),
+        (3, ..) => return Err(malformed("format 3 marks an erased share, and must not contain one".into())),
         (found, ..) => return Err(malformed(format!("format {found}, expected 1 to 3"))),
     };
     Ok((content, witness))
@@ -369,8 +369,12 @@ impl KeySource for ShareFile {
         &self.owner.commitment
     }
 
-    fn held(&self) -> Held {
-        if matches!(*self.share.read(), Memory::Locked) { Held::Locked } else { Held::Open }
+    fn held(&self) -> ShareAvailability {
+        if matches!(*self.share.read(), Memory::Locked) {
+            ShareAvailability::Locked
+        } else {
+            ShareAvailability::Open
+        }
     }
 
     fn share(&self) -> Option<Arc<KeyShare>> {
@@ -378,12 +382,13 @@ impl KeySource for ShareFile {
     }
 
     fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<(), Error> {
-        if self.held() == Held::Open {
+        if self.held() == ShareAvailability::Open {
             return Ok(());
         }
         let (content, witness) = read(&self.path, &self.owner)?;
         if witness != self.witness {
-            let problem = "it is bound to another witness store than when this node started".into();
+            let problem =
+                "it has been bound to a different witness database since this server started".into();
             return Err(Error::Malformed { path: self.path.clone(), problem });
         }
         let share = match (content, passphrase) {
@@ -477,23 +482,23 @@ mod tests {
         assert!(!fs::read_to_string(&path).unwrap().contains(&secret));
         assert!(matches!(ShareFile::encrypt(&path, &world.view, "n1", &right), Err(Error::Encrypted { .. })));
         let mut share = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((share.held(), share.share().is_some()), (Held::Locked, false));
+        assert_eq!((share.held(), share.share().is_some()), (ShareAvailability::Locked, false));
         share.bind([7; 16]).unwrap();
         assert!(ShareFile::is_encrypted(&path, &world.view, "n1").unwrap());
         assert!(matches!(share.unlock(None), Err(Error::Encrypted { .. })));
         assert!(matches!(share.unlock(Some(&wrong)), Err(Error::Passphrase { .. })));
-        assert_eq!(share.held(), Held::Locked);
+        assert_eq!(share.held(), ShareAvailability::Locked);
         share.unlock(Some(&right)).unwrap();
         assert_eq!(*share.share().unwrap().to_bytes(), *world.shares[0].to_bytes());
         share.lock();
-        assert_eq!((share.held(), share.share().is_some()), (Held::Locked, false));
+        assert_eq!((share.held(), share.share().is_some()), (ShareAvailability::Locked, false));
 
         ShareFile::decrypt(&path, &world.view, "n1", &right).unwrap();
         let again = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((again.held(), again.witness()), (Held::Open, Some([7; 16])));
+        assert_eq!((again.held(), again.witness()), (ShareAvailability::Open, Some([7; 16])));
         // A closed one whose file is in clear again needs none.
         share.unlock(None).unwrap();
-        assert_eq!(share.held(), Held::Open);
+        assert_eq!(share.held(), ShareAvailability::Open);
     }
 
     #[test]
@@ -510,7 +515,7 @@ mod tests {
         })
         .unwrap();
         let share = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((share.held(), share.witness()), (Held::Locked, Some([7; 16])));
+        assert_eq!((share.held(), share.witness()), (ShareAvailability::Locked, Some([7; 16])));
         share.unlock(Some(&passphrase)).unwrap();
     }
 
@@ -533,7 +538,7 @@ mod tests {
             }
         });
         let share = ShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((share.held(), share.witness()), (Held::Locked, Some([7; 16])));
+        assert_eq!((share.held(), share.witness()), (ShareAvailability::Locked, Some([7; 16])));
     }
 
     #[test]
@@ -620,7 +625,7 @@ mod tests {
         let mut other = ShareFile::open(&file("n1"), &world.view, "n1").unwrap();
         other.bind([9; 16]).unwrap();
         let refused = own.unlock(Some(&passphrase)).unwrap_err().to_string();
-        assert!(refused.contains("another witness store"), "{refused}");
+        assert!(refused.contains("a different witness database"), "{refused}");
     }
 
     #[test]
@@ -639,7 +644,7 @@ mod tests {
             share.lock();
             share.unlock(None).unwrap();
             assert!(share.is_erased() && share.share().is_none());
-            assert_eq!((share.held(), share.witness()), (Held::Open, Some([7; 16])));
+            assert_eq!((share.held(), share.witness()), (ShareAvailability::Open, Some([7; 16])));
         }
     }
 }

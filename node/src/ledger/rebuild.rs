@@ -1,30 +1,31 @@
-//! Rebuilding the ledger from a snapshot's records, one by one, which come from a sender that may lie.
+//! Rebuilds the ledger from a snapshot, record by record. The sender may be Byzantine.
 //!
-//! A ledger's history does not cover where entries stand in Raft's log. A lying leader can show two members the same entries in
-//! different places, and with these in their histories they would never confirm a snapshot to each other again.
+//! A ledger's history digest does not cover Raft indexes. A Byzantine leader can give two members the same entries at
+//! different indexes, and they could then never confirm a snapshot to each other.
 //!
 //! # Specification
 //!
-//! First comes the [`State`] that the rest must lead to; then, entry by entry, its [`Block`] followed at once by its
-//! exchanges in the order of its leaves. An exchange may come without its signed bytes if they need not be kept any more: by the
-//! state's time, or by that of a later entry, which the sender had already.
+//! The target [`State`] comes first. Then each entry's [`Block`] follows, and directly after it its exchanges in leaf
+//! order. An exchange may lack its signed evidence if the retention period is over, by the state's time or by that of a
+//! later entry that the sender already had.
 //!
-//! Who has a beginning of them already, of whatever snapshot, says so by [`Held`], and goes on from there ([`Rebuild::go_on`]).
+//! A receiver that already has a prefix, from any snapshot, reports its [`LedgerPosition`] and resumes there
+//! ([`Rebuild::resume_from`]).
 //!
 //! # Relies on
 //!
-//! The caller asks whether a quorum has signed the log that the state says to have ([`Rebuild::aim`]), before it takes
-//! anything else; and, before it uses what came out, whether an honest member had the state's history. It sees to it that each
-//! exchange comes once for each round, from the first on, because nothing here grows with the ledger.
+//! Before accepting further records, the caller checks that a quorum has signed the state's log
+//! ([`Rebuild::target_root`]). Before using the result, it checks that an honest member had the state's history. It
+//! also checks that each exchange appears once per round, starting with the first, because this module keeps no state
+//! that grows with the ledger.
 //!
 //! # Guarantees
 //!
-//! What comes out is that very log: every leaf stands in its place, in a block whose size and root are those of a log
-//! made of these leaves; every exchange has the leaf that its block has, and the NRO and evidence that its leaf names
-//! ([`Rebuild::finish`]; `a_snapshot_with_any_record_changed_is_refused`). The state's history and last head are those of the
-//! blocks: nobody can change what an entry decided, when, and under which head, without changing the history
-//! (`a_history_tells_what_came_with_which_entry`). There are no more records than the state says
-//! (`more_than_the_state_says_is_refused_at_once`).
+//! The result is exactly that log: every leaf is in its position, in a block whose size and root match the leaves, and
+//! every exchange has its block's leaf and the NRO and evidence that the leaf names ([`Rebuild::finish`];
+//! `a_snapshot_with_any_record_changed_is_refused`). The state's history and last header match the blocks: changing an
+//! entry's verdicts, time or header changes the history (`a_history_tells_what_came_with_which_entry`). There are no
+//! more records than the state declares (`more_than_the_state_says_is_refused_at_once`).
 
 use std::collections::VecDeque;
 
@@ -39,13 +40,13 @@ use super::{Block, Error, Exchange, State, read_place};
 
 /// A log as it stood after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Root {
+pub struct LogRoot {
     pub sequence: u64,
     pub size: u64,
     pub root: Digest,
 }
 
-impl From<&Block> for Root {
+impl From<&Block> for LogRoot {
     fn from(block: &Block) -> Self {
         Self { sequence: block.sequence, size: block.log_size, root: block.log_root }
     }
@@ -53,7 +54,7 @@ impl From<&Block> for Root {
 
 /// Up to where somebody has a ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct LedgerPosition {
     /// The last entry that is there,
     pub sequence: u64,
     /// its history ([`Block::history`]),
@@ -62,7 +63,7 @@ pub struct Held {
     pub exchanges: u32,
 }
 
-impl Held {
+impl LedgerPosition {
     /// As it is told to whoever sends the rest.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
@@ -77,7 +78,7 @@ impl Held {
     /// If it is something else.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        reader.array_of("what is held", 3, "3")?;
+        reader.array_of("the receiver's position", 3, "3")?;
         let (sequence, history) = (reader.uint()?, Digest::new(reader.bytes32("the ledger's history")?));
         let exchanges = read_place(&mut reader)?;
         reader.finish()?;
@@ -87,8 +88,9 @@ impl Held {
 
 /// Where a snapshot says that everybody's ledger stood.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
-    /// When Raft's log was committed, and applied, up to this position ([`Applied::position`](crate::consensus::machine::Applied::position)),
+pub struct ClaimedPosition {
+    /// When Raft's log was committed, and applied, up to this position
+    /// ([`AppliedEntry::position`](crate::consensus::machine::AppliedPosition::position)),
     pub position: Bytes,
     /// this was the last entry,
     pub sequence: u64,
@@ -119,8 +121,8 @@ impl Progress {
     }
 
     /// Up to where the records have come.
-    pub const fn held(&self) -> Held {
-        Held { sequence: self.last.0, history: self.led.1, exchanges: self.place }
+    pub const fn held(&self) -> LedgerPosition {
+        LedgerPosition { sequence: self.last.0, history: self.led.1, exchanges: self.place }
     }
 }
 
@@ -133,7 +135,7 @@ pub struct Rebuild {
 }
 
 /// A block that holds so far.
-pub struct Verified {
+pub struct VerifiedBlock {
     pub block: Block,
     /// The evidence log's nodes that it completed.
     pub nodes: Vec<(u8, u64, Digest)>,
@@ -158,7 +160,7 @@ impl Rebuild {
     }
 
     /// Goes on where other records have come to. Whether they belong to this ledger, the end will show.
-    pub fn go_on(&mut self, progress: Progress) {
+    pub fn resume_from(&mut self, progress: Progress) {
         self.progress = progress;
     }
 
@@ -173,8 +175,8 @@ impl Rebuild {
     }
 
     /// The log that the rest leads to.
-    pub fn aim(&self) -> Root {
-        Root { sequence: self.state.sequence, size: self.state.log.size(), root: self.state.log.root() }
+    pub fn target_root(&self) -> LogRoot {
+        LogRoot { sequence: self.state.sequence, size: self.state.log.size(), root: self.state.log.root() }
     }
 
     /// Takes the next block.
@@ -182,7 +184,7 @@ impl Rebuild {
     /// # Errors
     ///
     /// If it does not follow, or is not what it says.
-    pub fn block(&mut self, bytes: &[u8]) -> Result<Verified, Error> {
+    pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedBlock, Error> {
         let block = Block::parse(bytes)?;
         let (sequence, index, time) = self.progress.last;
         self.complete()?;
@@ -191,13 +193,13 @@ impl Rebuild {
         }
         if block.sequence > self.state.sequence {
             return Err(wrong(format!(
-                "block {} comes, and the state says that {} is the last",
+                "received block {}, but the snapshot's state says that {} is the last",
                 block.sequence, self.state.sequence
             )));
         }
         if (sequence > 0 && block.index <= index) || block.time < time || block.time > self.state.time {
             return Err(wrong(format!(
-                "block {} has index {} and time {}, after {index} and {time}, up to {}",
+                "block {} has index {} and time {}, out of order after index {index} and time {time}, or beyond {}",
                 block.sequence, block.index, block.time, self.state.time
             )));
         }
@@ -205,7 +207,7 @@ impl Rebuild {
         for leaf in &block.leaves {
             if leaf.round == Round::FIRST && leaf.time != block.time {
                 return Err(wrong(format!(
-                    "exchange {} has time {}, and its block {}",
+                    "exchange {} has time {}, but its block has {}",
                     leaf.exchange, leaf.time, block.time
                 )));
             }
@@ -214,17 +216,17 @@ impl Rebuild {
         let (size, root) = (self.progress.log.size(), self.progress.log.root());
         if (block.log_size, block.log_root) != (size, root) {
             return Err(wrong(format!(
-                "block {} says log size {} and root {}, its leaves make {size} and {root}",
+                "block {} declares log size {} and root {}, but its leaves give {size} and {root}",
                 block.sequence, block.log_size, block.log_root
             )));
         }
         if block.raised < self.progress.raised {
-            return Err(wrong(format!("the level falls with block {}", block.sequence)));
+            return Err(wrong(format!("block {} lowers the cluster's feature level", block.sequence)));
         }
         let history = block.history_behind(&self.progress.led.1);
         if block.history != history {
             return Err(wrong(format!(
-                "block {} says history {}, and behind the one before it that is {history}",
+                "block {} declares the history digest {}, but the previous block leads to {history}",
                 block.sequence, block.history
             )));
         }
@@ -232,7 +234,7 @@ impl Rebuild {
         (self.progress.led, self.progress.raised) = ((block.head, history), block.raised);
         self.progress.awaited = block.leaves.iter().copied().collect();
         self.progress.place = 0;
-        Ok(Verified { block, nodes })
+        Ok(VerifiedBlock { block, nodes })
     }
 
     /// Takes the next exchange of the last block.
@@ -247,7 +249,7 @@ impl Rebuild {
             ((self.progress.last.0, self.progress.place), (exchange.sequence, exchange.place));
         if expected != found {
             return Err(wrong(format!(
-                "exchange {id} says block and place {found:?}, expected {expected:?}"
+                "exchange {id} declares block and position {found:?}, expected {expected:?}"
             )));
         }
         let leaf = self.progress.awaited.pop_front();
@@ -274,8 +276,8 @@ impl Rebuild {
                 let bytes = exchange.nro.len().saturating_add(exchange.evidence.as_ref().map_or(0, Vec::len));
                 if bytes > 0 || when < due || when > self.latest {
                     return Err(wrong(format!(
-                        "exchange {id} comes without its evidence, dropped at {when}, and it is to be kept until {due}; \
-                         no entry can be of a time after {}",
+                        "exchange {id} lacks its evidence, deleted at {when}, although retention lasts until {due}; \
+                         no entry can be later than {}",
                         self.latest
                     )));
                 }
@@ -291,27 +293,30 @@ impl Rebuild {
     /// If something is missing.
     pub fn finish(self) -> Result<State, Error> {
         self.complete()?;
-        let found = Root {
+        let found = LogRoot {
             sequence: self.progress.last.0,
             size: self.progress.log.size(),
             root: self.progress.log.root(),
         };
-        let expected = self.aim();
+        let expected = self.target_root();
         // Without any entry there is no time either.
         if expected != found || self.progress.last.2 != self.state.time {
             return Err(wrong(format!(
-                "the state says {expected:?} at {}, the blocks make {found:?} at {}",
+                "the snapshot's state declares {expected:?} at {}, but its blocks give {found:?} at {}",
                 self.state.time, self.progress.last.2
             )));
         }
         let (expected, found) = ((self.state.head, self.state.history), self.progress.led);
         if expected != found {
             return Err(wrong(format!(
-                "the state says head and history {expected:?}, the blocks have {found:?}"
+                "the snapshot's state declares the header and history digests {expected:?}, but its blocks have \
+                 {found:?}"
             )));
         }
         if self.state.raised != self.progress.raised {
-            return Err(wrong("the state says another level than the last block".into()));
+            return Err(wrong(
+                "the snapshot's state and its last block have different feature levels".into(),
+            ));
         }
         Ok(self.state)
     }
@@ -319,7 +324,9 @@ impl Rebuild {
     fn complete(&self) -> Result<(), Error> {
         match self.progress.awaited.front() {
             None => Ok(()),
-            Some(leaf) => Err(wrong(format!("exchange {} has a leaf and no record", leaf.exchange))),
+            Some(leaf) => {
+                Err(wrong(format!("exchange {} is in the evidence log but has no record", leaf.exchange)))
+            }
         }
     }
 }

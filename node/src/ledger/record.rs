@@ -1,7 +1,7 @@
-//! What the ledger keeps, and how it is written down.
+//! The ledger's records and their encoding.
 //!
-//! Records are deterministic CBOR, like all that Fairpost writes. They are this node's own, but disks rot: a record that
-//! does not parse is an [`Error`], never a panic.
+//! Records are deterministic CBOR, like everything that Fairpost writes. Disks can corrupt them, so a record that does
+//! not parse is an [`Error`], never a panic.
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::ids::{Digest, Timestamp};
@@ -221,7 +221,7 @@ fn read_raised(reader: &mut Reader<'_>, is_there: bool) -> Result<Option<Level>,
     let found = reader.uint()?;
     let level = u16::try_from(found).ok().and_then(Level::new).ok_or(cbor::Error::Value {
         what: "the cluster's level",
-        expected: "one that this version knows: a newer one does",
+        expected: "one that this version supports: upgrade fairpostd",
         found: found.to_string(),
     })?;
     Ok(Some(level))

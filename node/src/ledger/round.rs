@@ -1,33 +1,36 @@
-//! Opening a later round: from the statements of a quorum to the one leaf that may be voted for in it.
+//! Opens a later voting round: a quorum's statements determine the only leaf that may be voted for in it.
 //!
 //! # Specification
 //!
-//! The statements are of `q` distinct members of the view, all for one exchange and for the round after the last one that it
-//! has in the applied log. The leaf is
+//! The statements come from `q` distinct members of the view, all for one exchange and for the round after its last one
+//! in the applied log. The leaf is
 //!
-//! 1. that of the certificate of the highest round among them, if there is one, only its round changed; else
-//! 2. the leaf that `f + 1` of them have [inherited](crate::epochs::closing) from an earlier epoch, likewise; else
+//! 1. that of the highest-round quorum certificate among them, if any, with only the round changed; else
+//! 2. the leaf that `f + 1` of them have [imported](crate::epochs::state_transfer) from an earlier epoch, likewise;
+//!    else
 //! 3. Released, if `f + 1` of them first saw a receipt in time; its time is the (f+1)-th earliest of these; else
-//! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if deadline and
-//!    grace have passed. Its time is the (f+1)-th earliest of the statements' clocks; else
-//! 5. Expired, if deadline and grace have passed by the time of the entry that the statements are in. Its time is when they had;
+//! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if the
+//!    deadline and grace period have passed. Its time is the (f+1)-th earliest of the statements' clocks; else
+//! 5. Expired, if the deadline and grace period have passed by the time of the entry that contains the statements. Its
+//!    time is the end of the grace period.
 //!
-//! else there is none, and the round is not opened. Of `f + 1` times, the earliest of which is taken, at least one is
-//! honest; and one of `f + 1` who saw a receipt has it, so that whoever collects the statements must hand it in.
+//! Otherwise there is no leaf, and the round is not opened. Of `f + 1` times at least one is honest. Likewise one of
+//! `f + 1` members that saw a receipt really has it, so the collector of the statements must submit it.
 //!
 //! # Relies on
 //!
-//! - Nothing but its arguments: every server computes the same leaf.
-//! - No honest server takes an entry from the future (`consensus::guard`): so nobody alone has an exchange expire too early.
+//! - Only its arguments: every server computes the same leaf.
+//! - No honest server accepts an entry from the future (`consensus::guard`), so no single member can expire an exchange
+//!   early.
 //!
 //! # Guarantees
 //!
-//! - A certificate that anybody stated, and that is a quorum's, decides ([`open()`]; `the_highest_certificate_decides`).
-//! - Who orders an opening can know beforehand whether its statements hold ([`check`];
+//! - A valid quorum certificate in any statement decides ([`open()`]; `the_highest_certificate_decides`).
+//! - The leader can validate the statements before it proposes them ([`check`];
 //!   `what_holds_whatever_the_ledger_has_is_known_beforehand`).
-//! - The leaf's evidence is here, over the NRO that it names, and its signatures and certificates hold at its time
-//!   (`what_the_leaf_names_must_be_handed_in`).
-//! - Statements that make no leaf yet make one once deadline and grace have passed, although they stay as they are
+//! - The leaf's evidence is present, covers the NRO that it names, and its signatures and certificates are valid at its
+//!   time (`what_the_leaf_names_must_be_handed_in`).
+//! - Statements that determine no leaf yet do so once the deadline and grace period have passed
 //!   (`what_the_clocks_do_not_decide_expires_by_the_time_of_the_entry`).
 
 use fairpost_proto::cose::{self, Signed};
@@ -40,7 +43,7 @@ use fairpost_proto::round::Statement;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::{self, Certificate};
 
-use crate::messages::signer::{NotSigned, signed_by};
+use crate::messages::signer::{SignerError, signed_by};
 
 /// Why a round is not opened.
 #[derive(Debug, thiserror::Error)]
@@ -49,28 +52,30 @@ pub enum Error {
     Nro(cose::Error),
     #[error("exchange {0} has no first round")]
     NoFirst(ExchangeId),
-    #[error("exchange {0} has a leaf in the same entry")]
+    #[error("exchange {0} is already decided in the same entry")]
     SameEntry(ExchangeId),
-    #[error("exchange {0} has had the last round that there is")]
+    #[error("exchange {0} has reached the maximum number of voting rounds")]
     NoMore(ExchangeId),
     #[error("statement {place}: {source}")]
     Statement { place: usize, source: cose::Error },
     /// The statements do not stand in ascending order of their signers, so that one may be there twice.
-    #[error("statement {place} is by {found}, which does not come after {before}")]
+    #[error("statement {place} is out of order: its signer {found} must come after {before}")]
     Order { place: usize, before: KeyId, found: KeyId },
     #[error("statement {place}: {source}")]
-    Signer { place: usize, source: NotSigned },
-    #[error("statement {place} is about exchange {found}, and the NRO makes {expected}")]
+    Signer { place: usize, source: SignerError },
+    #[error(
+        "statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for {expected}"
+    )]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
     #[error("statement {place} is for round {found}, expected {expected}")]
     Round { place: usize, expected: Round, found: Round },
-    #[error("{found} statements, and it takes {needed}")]
+    #[error("{found} statements, but {needed} are required")]
     Count { needed: usize, found: usize },
-    #[error("statement {place}: the certificate: {source}")]
+    #[error("statement {place}: the quorum certificate: {source}")]
     Certificate { place: usize, source: vote::Error },
     #[error("{verdict} at {time}: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
-    #[error("the certificate's leaf names {expected:?}, and {found:?} was handed in")]
+    #[error("the quorum certificate refers to {expected:?}, but {found:?} was submitted")]
     ForeignEvidence {
         /// The digests that the leaf names: of the NRO and of the evidence.
         expected: (Digest, Option<Digest>),
@@ -87,7 +92,7 @@ impl Error {
     /// one does.
     pub const fn is_lie(&self) -> bool {
         match self {
-            Self::Signer { source, .. } => !matches!(source, NotSigned::Epoch { .. }),
+            Self::Signer { source, .. } => !matches!(source, SignerError::Epoch { .. }),
             Self::Statement { .. }
             | Self::Certificate { .. }
             | Self::Exchange { .. }
@@ -140,7 +145,7 @@ pub fn open(
             .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
     };
     let time = match choose(&known, expires, view.quorum().f()) {
-        Choice::Certified(certified) => {
+        RoundDecision::Certified(certified) => {
             let handed_in = leaf(certified.verdict, certified.time);
             let (expected, found) =
                 ((certified.nro, certified.evidence), (handed_in.nro, handed_in.evidence));
@@ -150,12 +155,12 @@ pub fn open(
             check(&handed_in)?;
             return Ok(handed_in);
         }
-        Choice::Released(time) => {
+        RoundDecision::Released(time) => {
             let released = leaf(Verdict::Released, time);
             check(&released)?;
             return Ok(released);
         }
-        Choice::Unreleased(time) => time,
+        RoundDecision::Unreleased(time) => time,
     };
     for verdict in [Verdict::Withdrawn, Verdict::Refused] {
         let leaf = leaf(verdict, time);
@@ -175,7 +180,7 @@ pub fn open(
 
 /// What a statement says, without its signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct StatementContent {
     /// The leaf of the highest certificate that its author holds.
     pub certified: Option<Leaf>,
     /// The same, if that certificate is of an earlier epoch. It counts as its author's word and no more, since the
@@ -186,7 +191,7 @@ pub struct Known {
     pub clock: Timestamp,
 }
 
-impl Known {
+impl StatementContent {
     pub fn of(view: &View, statement: &Statement) -> Self {
         let Statement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&Certificate| {
@@ -200,7 +205,7 @@ impl Known {
 
 /// What the statements of a quorum decide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum RoundDecision {
     /// The leaf of the highest certificate, with another round.
     Certified(Leaf),
     Released(Timestamp),
@@ -209,17 +214,17 @@ pub enum Choice {
 }
 
 /// The choice that is in the statements of a quorum, for terms that expire at `expires`.
-pub fn choose(stated: &[Known], expires: Timestamp, f: usize) -> Choice {
+pub fn choose(stated: &[StatementContent], expires: Timestamp, f: usize) -> RoundDecision {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
-        return Choice::Certified(certified);
+        return RoundDecision::Certified(certified);
     }
     // If an earlier epoch can have made a token, every honest member has inherited its leaf.
     let inherited =
         || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: Round::FIRST, ..leaf });
     if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
-        return Choice::Certified(leaf);
+        return RoundDecision::Certified(leaf);
     }
     let earliest = |times: Vec<Timestamp>| {
         let mut times = times;
@@ -228,10 +233,10 @@ pub fn choose(stated: &[Known], expires: Timestamp, f: usize) -> Choice {
     };
     let in_time = stated.iter().filter_map(|stated| stated.receipt).filter(|seen| *seen < expires);
     if let Some(time) = earliest(in_time.collect()) {
-        return Choice::Released(time);
+        return RoundDecision::Released(time);
     }
     // A quorum has more than f members.
-    Choice::Unreleased(
+    RoundDecision::Unreleased(
         earliest(stated.iter().map(|stated| stated.clock).collect()).unwrap_or(Timestamp::EPOCH),
     )
 }
@@ -242,12 +247,12 @@ fn statements(
     exchange: ExchangeId,
     round: Round,
     statements: &[Vec<u8>],
-) -> Result<Vec<Known>, Error> {
+) -> Result<Vec<StatementContent>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
     if needed != found {
         return Err(Error::Count { needed, found });
     }
-    let (mut before, mut stated): (Option<KeyId>, Vec<Known>) = (None, Vec::with_capacity(needed));
+    let (mut before, mut stated): (Option<KeyId>, Vec<StatementContent>) = (None, Vec::with_capacity(needed));
     for (place, bytes) in statements.iter().enumerate() {
         let signed =
             Signed::<Statement>::parse(bytes).map_err(|source| Error::Statement { place, source })?;
@@ -267,7 +272,7 @@ fn statement(
     round: Round,
     place: usize,
     signed: &Signed<Statement>,
-) -> Result<Known, Error> {
+) -> Result<StatementContent, Error> {
     let statement = signed.payload();
     signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
     let (expected, found) = (exchange, statement.exchange);
@@ -278,7 +283,7 @@ fn statement(
     if expected != found {
         return Err(Error::Round { place, expected, found });
     }
-    let known = Known::of(view, statement);
+    let known = StatementContent::of(view, statement);
     if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
         certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
     }

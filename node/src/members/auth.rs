@@ -1,13 +1,14 @@
-//! Who is calling: from the TLS client certificate to a member or an operator of the view.
+//! Authenticates callers: maps a TLS client certificate to a member or operator of the view.
 //!
 //! # Relies on
 //!
-//! The TLS handshake proved that the caller holds the certificate's key ([`fairpost_api::tls`]).
+//! The TLS handshake has proved that the caller has the certificate's private key ([`fairpost_api::tls`]).
 //!
 //! # Guarantees
 //!
-//! Only a certificate with a binding that the identity key of a member (or operator) signed passes for that member (or
-//! operator): [`Gate::member`], [`Gate::operator`], [`Gate::caller`], [`Gate::operator_alone`].
+//! A certificate is accepted for a member or operator only if that identity key signed its binding:
+//! [`Authenticator::member`], [`Authenticator::operator`], [`Authenticator::caller`],
+//! [`Authenticator::operator_alone`].
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use tonic::{Request, Status};
 
 /// Tells members and operators from everybody else.
 #[derive(Clone)]
-pub struct Gate(Arc<ArcSwap<Roster>>);
+pub struct Authenticator(Arc<ArcSwap<Roster>>);
 
 struct Roster {
     members: Vec<(KeyId, VerifyingKey)>,
@@ -50,7 +51,7 @@ impl Roster {
     }
 }
 
-impl Gate {
+impl Authenticator {
     pub fn new(view: &View) -> Self {
         let operators = &view.constitution().operators;
         Self(Roster::new(view.members(), operators, format!("epoch {}", view.epoch())))
@@ -80,7 +81,10 @@ impl Gate {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
         let (index, identity) = self.0.load().member(key).ok_or_else(|| {
-            refuse(format!("only members may call this, and {key} is none in {}", self.0.load().named_in))
+            refuse(format!(
+                "only members may call this, and {key} is not a member in {}",
+                self.0.load().named_in
+            ))
         })?;
         certificate.speaks_for(&identity).map_err(|error| refuse(error.to_string()))?;
         Ok(index)
@@ -108,7 +112,10 @@ impl Gate {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
         let operator = self.0.load().operator(key).ok_or_else(|| {
-            refuse(format!("only operators may call this, and {key} is none in {}", self.0.load().named_in))
+            refuse(format!(
+                "only operators may call this, and {key} is not an operator in {}",
+                self.0.load().named_in
+            ))
         })?;
         certificate.speaks_for(&operator).map_err(|error| refuse(error.to_string()))?;
         Ok(key)
@@ -151,7 +158,7 @@ fn certificate<T>(request: &Request<T>) -> Result<Arc<PeerCertificate>, Status> 
     info.and_then(|info| info.peer.clone()).ok_or_else(|| {
         super::error::rejected("no_client_certificate");
         Status::unauthenticated(
-            "this service asks for a TLS client certificate bound to a member's or operator's key",
+            "this service requires a TLS client certificate bound to a member's or operator's key",
         )
     })
 }

@@ -1,4 +1,4 @@
-//! What members send each other, as it goes over the wire: for who calls and who is called.
+//! Converts messages between members to and from their wire format, for both client and server.
 
 use fairpost_api::v1::{BallotVote, HandOverRequest, VerdictToken};
 use fairpost_proto::cose::Signed;
@@ -11,7 +11,7 @@ use fairpost_proto::vote::Certificate;
 use tonic::Status;
 
 use super::error;
-use crate::messages::{CertificateBundle, Received, TokenCopy};
+use crate::messages::{CertificateBundle, ReceivedVote, TokenCopy};
 
 /// Of how many entries the votes are read from disk for one answer. They are proved and signed anew: that takes a thread its time.
 pub(crate) const OLD: usize = 64;
@@ -19,16 +19,16 @@ pub(crate) const OLD: usize = 64;
 /// The most heads that are compared at a time.
 pub(crate) const HEADS: usize = 64;
 
-pub(crate) fn ballot_vote(received: Received) -> BallotVote {
+pub(crate) fn ballot_vote(received: ReceivedVote) -> BallotVote {
     BallotVote { vote: received.vote.bytes().to_vec(), leaves: received.leaves }
 }
 
 /// A vote as it comes in: well-formed, not yet checked.
-pub(crate) fn received(vote: BallotVote) -> Result<Received, Status> {
+pub(crate) fn received(vote: BallotVote) -> Result<ReceivedVote, Status> {
     let malformed = |fault: String| error::bad_field("votes", "malformed", fault);
     bounded("votes.leaves", vote.leaves.len(), entry::MAX_COMMANDS / 8)?;
     let signed = Signed::parse(&vote.vote).map_err(|fault| malformed(fault.to_string()))?;
-    Ok(Received { vote: signed, leaves: vote.leaves })
+    Ok(ReceivedVote { vote: signed, leaves: vote.leaves })
 }
 
 /// An acknowledgement as it comes in: well-formed, not yet checked.
@@ -46,7 +46,7 @@ pub(crate) fn hand_over(handed: &CertificateBundle) -> HandOverRequest {
 }
 
 /// What is handed over, as it comes in: it holds.
-pub(crate) fn handed(view: &View, message: HandOverRequest) -> Result<CertificateBundle, Status> {
+pub(crate) fn received_bundle(view: &View, message: HandOverRequest) -> Result<CertificateBundle, Status> {
     let HandOverRequest { certificate, nro, evidence, acknowledgements } = message;
     bounded("acknowledgements", acknowledgements.len(), Quorum::MAX_SERVERS)?;
     let certificate = Certificate::parse(&certificate)
@@ -63,7 +63,7 @@ pub(crate) fn bounded(field: &'static str, found: usize, most: usize) -> Result<
     if found <= most {
         return Ok(());
     }
-    Err(error::bad_field(field, "too_many", format!("{field} has {found} items, at most {most} are taken")))
+    Err(error::bad_field(field, "too_many", format!("{field} has {found} items; the limit is {most}")))
 }
 
 pub(crate) fn token(copy: &TokenCopy) -> VerdictToken {
@@ -78,12 +78,14 @@ pub(crate) fn token(copy: &TokenCopy) -> VerdictToken {
 pub(crate) fn token_copy(message: &VerdictToken) -> Result<TokenCopy, Status> {
     let malformed = |fault: &str| error::bad_field("tokens", "malformed", fault.to_owned());
     let verdict = u8::try_from(message.verdict).ok().and_then(Verdict::from_code);
-    let verdict = verdict.ok_or_else(|| malformed("a verdict's code is 1 to 4"))?;
-    let token = message.token.as_slice().try_into().map_err(|_| malformed("a token has 96 bytes"))?;
+    let verdict = verdict.ok_or_else(|| malformed("a verdict code must be 1 to 4"))?;
+    let token =
+        message.token.as_slice().try_into().map_err(|_| malformed("a token must be 96 bytes long"))?;
     Ok(TokenCopy { exchange: exchange(&message.exchange)?, verdict, token })
 }
 
 pub(crate) fn exchange(id: &[u8]) -> Result<ExchangeId, Status> {
-    let malformed = || error::bad_field("exchange", "malformed", "an exchange id has 32 bytes".into());
+    let malformed =
+        || error::bad_field("exchange", "malformed", "an exchange ID must be 32 bytes long".into());
     ExchangeId::from_slice(id).ok_or_else(malformed)
 }

@@ -1,4 +1,5 @@
-//! What members give each other, as it was read and not yet believed. Whoever signs and whoever sends both go by it, and it by neither.
+//! Messages between members, parsed but not yet verified. The signing and network modules both depend on these types,
+//! which depend on neither.
 
 pub mod bundle;
 pub mod signer;
@@ -18,17 +19,17 @@ pub const TOKENS: usize = 500;
 pub const EVIDENCE: usize = 64;
 
 #[derive(Clone, Debug)]
-pub struct Received {
+pub struct ReceivedVote {
     pub vote: Signed<Vote>,
     /// The leaves that it is said to be for, as bytes.
     pub leaves: Vec<u8>,
 }
 
 /// What a member gives of its share of a token, and for which verdict.
-pub type Given = Result<(Verdict, Gift), NoShare>;
+pub type ShareReply = Result<(Verdict, ShareOrToken), NoShare>;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Gift {
+pub enum ShareOrToken {
     Share(Share),
     /// The token: it has it already.
     Token(Token),
@@ -38,9 +39,9 @@ pub enum Gift {
 pub enum NoShare {
     #[error("{0}")]
     None(String),
-    #[error("it has no certificate yet, or may not sign")]
+    #[error("it has no quorum certificate yet, or may not sign")]
     Nothing,
-    #[error("what came is no share: {problem}")]
+    #[error("the response is not a valid signature share: {problem}")]
     Malformed { bytes: Vec<u8>, problem: String },
 }
 
@@ -54,7 +55,7 @@ pub struct TokenCopy {
 
 /// A member's statement for a round, and the evidence that it has.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct StatementReply {
     pub statement: Signed<Statement>,
     pub evidence: Vec<Demand>,
 }

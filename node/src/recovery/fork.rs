@@ -1,53 +1,55 @@
-//! Going back: how a node leaves a branch of the log that the others do not have.
+//! Fork recovery: truncates a branch of the log that the other members do not have.
 //!
 //! # Specification
 //!
-//! A compromised leader can bring about a **fork**: it shows one entry to some members and another to others, under one place of
-//! Raft's log, and tells all of them that it is committed. Nothing false leaves the cluster by that, but the members can't go
-//! on together: whoever is alone follows nobody any more, and the others may lack its vote.
+//! A Byzantine leader can cause a **fork**: it sends different entries for the same Raft position to different members,
+//! and tells all that theirs is committed. No wrong result leaves the cluster, but progress stops: an isolated member
+//! can follow no leader, and the others may need its vote.
 //!
-//! 1. **Notice.** What does not follow is told by [`Signs`]; the witness compares what the others have signed, asks those that have signed
-//!    more, and finds that more than `f` of them have another log (`witness::branch`).
-//! 2. **Plan** ([`plan`]). The entry is written down, synced, to which this node goes back: the last of whose log a quorum has signed
-//!    the root. Nobody can take that from it. The ledger is synced before, so that the entry is there whatever happens. The node
-//!    stops, and its process starts anew. If a snapshot takes the ledger's place meanwhile, nothing is left to go back from; and if a quorum
-//!    signs the log after a later entry, it must not go back behind that ([`planned`]).
-//! 3. **Go back** ([`go_back`]), before Raft starts. What the ledger has behind that entry is undone; its blocks and its evidence
-//!    go to the witness store, which forgets nothing; and Raft's log is cut off there. That is done step by step, from the end on: whoever
-//!    made the branch may have shown more than memory holds.
-//! 4. **Follow.** The leader sends what this node lacks, as to any that was away. It signs by the same rules as before, and
-//!    no log that is not longer than any that it has signed.
-//! 5. **Hand in** ([`hand_in`]) the evidence of the branch again, as far as the ledger has no verdict on it; and what opened the
-//!    branch's later rounds, as far as the ledger does not have those rounds. Whoever promised the round after such a one states nothing
-//!    for it any more: without it there might never be enough statements again. An exchange whose evidence is refused by then, like a receipt
-//!    whose deadline has passed, expires as soon as it can: without its leaf the log might be too short for this node to sign, for long.
-//!    Whoever leads may lie again: only the ledger says what was ordered. So it is with a higher level and with revocations, which operators had
-//!    ordered there.
+//! 1. **Detect.** Entries that do not follow the local log raise [`ForkSignals`]. The witness compares the others'
+//!    signatures, queries those that are ahead, and finds that more than `f` have a different log
+//!    (`witness::engine::fork_detection`).
+//! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
+//!    last entry whose log root a quorum has signed. It then restarts. If a snapshot replaces the ledger meanwhile,
+//!    there is nothing to truncate; and it never truncates past a checkpoint that arrives meanwhile ([`planned`]).
+//! 3. **Truncate** ([`truncate_fork`]), before Raft starts. Later ledger entries are undone, their blocks and evidence
+//!    move to the witness store, and the Raft log is truncated there. This proceeds in steps from the end, because the
+//!    branch may be larger than memory.
+//! 4. **Catch up.** The leader replicates the missing entries as usual. The server signs by the same rules as before,
+//!    and only logs longer than any that it has signed.
+//! 5. **Resubmit** ([`resubmit`]) the branch's evidence for exchanges that have no verdict in the ledger, and the
+//!    statements that opened rounds which the ledger lacks. A member that promised the following round gives no new
+//!    statement for such a round, so there might otherwise never be enough again. If the evidence is now rejected, like
+//!    a receipt past its deadline, the exchange is expired as soon as possible: without its leaf the log might long
+//!    remain too short for this server to sign. Level changes and revocations are resubmitted too. Only the ledger
+//!    counts as confirmation, since the leader may lie again.
 //!
-//! If the leader finds that it is in a branch itself, it does the same, and another leads.
+//! A leader that finds itself on a branch does the same, and another is elected.
 //!
 //! # Relies on
 //!
-//! - The log is not purged behind the last entry that a quorum has vouched for (`server::Unvoted`).
-//! - What the cluster promises rests on votes, certificates and the witness stores. Going back, a node breaks a promise
-//!   to Raft: to keep what it has confirmed. What can get lost by that was certified nowhere, or is certified, with its evidence,
-//!   at other honest members. Where going back does not help is in docs/threat-model.md.
+//! - The log is not purged beyond the last checkpoint (`server::WitnessLogReader`).
+//! - The cluster's guarantees rest on votes, certificates and the witness stores. Truncation breaks Raft's rule that
+//!   acknowledged entries are kept. But anything lost was either never certified, or is certified, with its evidence,
+//!   on other honest members. docs/threat-model.md describes the cases that truncation does not repair.
 //!
 //! # Guarantees
 //!
-//! - Each step is on disk before the next, and can be done again: a crash in between changes nothing
+//! - Each step is idempotent and synced before the next, so crashes are harmless
 //!   (`a_node_goes_back_whenever_it_is_killed`).
-//! - However long a branch is, only so much of it is in memory at a time ([`go_back`]; `what_a_node_leaves_at_a_time_is_bounded`).
-//! - No certificate, receipt, first-seen time, vote, promise or token is forgotten, and what was cut off goes on convicting
-//!   its author (`what_was_in_a_branch_that_was_left_is_still_there`, `what_was_cut_off_still_convicts`).
-//! - Each exchange of the branch comes into the log again; as expired, if its own evidence is refused by then
-//!   (`what_came_too_late_after_a_branch_expires`), whatever a leader says meanwhile (`what_a_leader_only_says_it_ordered_is_handed_in_again`).
-//! - A certificate that was revoked in a branch is revoked again, and a level raised (`what_operators_ordered_in_a_branch_comes_again`).
-//! - A round that was opened in a branch is opened again (`a_round_that_was_opened_in_a_branch_alone_is_opened_again`), also if the ledger is lost
-//!   before this node goes back (`what_opened_a_round_is_kept_by_who_promises_the_next`).
+//! - Memory is bounded, however long the branch is ([`truncate_fork`]; `what_a_node_leaves_at_a_time_is_bounded`).
+//! - No certificate, receipt, arrival time, vote, promise or token is lost, and truncated entries still prove
+//!   equivocation (`what_was_in_a_branch_that_was_left_is_still_there`, `what_was_cut_off_still_convicts`).
+//! - Each exchange of the branch re-enters the log, as expired if its evidence is now rejected
+//!   (`what_came_too_late_after_a_branch_expires`), whatever a leader claims
+//!   (`what_a_leader_only_says_it_ordered_is_handed_in_again`).
+//! - Revocations and level changes from the branch are applied again
+//!   (`what_operators_ordered_in_a_branch_comes_again`).
+//! - A round that was opened in the branch is reopened (`a_round_that_was_opened_in_a_branch_alone_is_opened_again`),
+//!   even if the ledger is lost before the truncation (`what_opened_a_round_is_kept_by_who_promises_the_next`).
 
-mod commands;
-pub mod heads;
+pub mod equivocation;
+mod operator_commands;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,9 +72,9 @@ use crate::consensus::LogStore;
 use crate::host::clock;
 use crate::ledger::{Exchanges as _, round};
 use crate::store::Ledger;
-use crate::witness::store::{Left, Store};
+use crate::witness::store::{Store, TruncatedEntry};
 
-pub use crate::witness::Signs;
+pub use crate::witness::ForkSignals;
 
 /// About how many bytes of a branch are left at a time.
 pub(super) const STEP: usize = 8 << 20;
@@ -93,17 +95,19 @@ pub enum Error {
     #[error(transparent)]
     Witness(#[from] crate::witness::store::Error),
     #[error(
-        "this node is to go back to entry {to} of the evidence log, and {missing} is not here any more: remove the folder `ledger` (and those whose names begin with `ledger-`) from its data folder; it will take the ledger from the others"
+        "this server must truncate the evidence log to entry {to}, but {missing} is missing: remove the directory \
+         `ledger` (and those whose names begin with `ledger-`) from its data directory; it will fetch the ledger \
+         from the other members"
     )]
     Purged { to: u64, missing: &'static str },
 }
 
 /// The last entries of a branch, and where a node stands once it has left them.
-pub(crate) struct Step {
+pub(crate) struct TruncationStep {
     /// The ledger's last entry then.
     pub(crate) to: u64,
     /// What there was behind it, the last entry first.
-    pub(crate) left: Vec<Left>,
+    pub(crate) left: Vec<TruncatedEntry>,
     /// The position in Raft's log, as the ledger stores it.
     pub(crate) position: Bytes,
 }
@@ -115,15 +119,15 @@ pub(crate) fn step(
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
-) -> Result<Step, Error> {
-    let purged = || Error::Purged { to, missing: "an entry of the branch" };
+) -> Result<TruncationStep, Error> {
+    let purged = || Error::Purged { to, missing: "an entry of the forked branch" };
     let held = |sequence| {
         let (left, is_whole) = held(to, sequence, view, ledger, log)?;
         if is_whole { Ok(left) } else { Err(purged()) }
     };
     let (last, left) = newest(to, most, ledger, held)?;
     let (_, position) = end(last, ledger, log)?;
-    Ok(Step { to: last, left, position })
+    Ok(TruncationStep { to: last, left, position })
 }
 
 /// What there is of the last entries behind `to`, the last one first: about `most` bytes, or one entry. And which is the last one without them.
@@ -131,8 +135,8 @@ pub(crate) fn newest(
     to: u64,
     most: usize,
     ledger: &Ledger,
-    held: impl Fn(u64) -> Result<Left, Error>,
-) -> Result<(u64, Vec<Left>), Error> {
+    held: impl Fn(u64) -> Result<TruncatedEntry, Error>,
+) -> Result<(u64, Vec<TruncatedEntry>), Error> {
     let (mut left, mut bytes, mut last) = (Vec::new(), 0_usize, ledger.state().sequence);
     while last > to {
         let entry = held(last)?;
@@ -153,7 +157,7 @@ fn end(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(Option<u64>, Bytes),
         0 => None,
         to => Some(ledger.block(to)?.ok_or_else(|| purged("its block"))?.index),
     };
-    let position = log.position(kept)?.ok_or_else(|| purged("its place in Raft's log"))?;
+    let position = log.position(kept)?.ok_or_else(|| purged("its position in the Raft log"))?;
     Ok((kept, position))
 }
 
@@ -164,9 +168,9 @@ pub(crate) fn held(
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
-) -> Result<(Left, bool), Error> {
+) -> Result<(TruncatedEntry, bool), Error> {
     let purged = |missing| Error::Purged { to, missing };
-    let block = ledger.block(sequence)?.ok_or_else(|| purged("a block of the branch"))?;
+    let block = ledger.block(sequence)?.ok_or_else(|| purged("a block of the forked branch"))?;
     let seen = log.first_seen(block.index)?.unwrap_or(block.time);
     let mut exchanges = Vec::new();
     for leaf in &block.leaves {
@@ -180,8 +184,8 @@ pub(crate) fn held(
         later.filter_map(|leaf| round::opening(view, leaf, entry)).collect()
     };
     let openings = entry.as_ref().map(open).unwrap_or_default();
-    let commands = entry.map(|entry| commands::of(view, entry)).unwrap_or_default();
-    Ok((Left { block, seen, exchanges, openings, commands }, is_whole))
+    let commands = entry.map(|entry| operator_commands::of(view, entry)).unwrap_or_default();
+    Ok((TruncatedEntry { block, seen, exchanges, openings, commands }, is_whole))
 }
 
 /// Has it on disk that this node goes back to the ledger's entry `to` when it starts again, and that entry as well.
@@ -198,7 +202,7 @@ pub async fn plan(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error>
 pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result<Option<u64>, Error> {
     let Some(to) = log.planned()? else { return Ok(None) };
     let stands = match ledger.position()? {
-        Some(position) => ledger.taken().max(witness.vouched()) <= to && !log.begins_behind(position)?,
+        Some(position) => ledger.taken().max(witness.checkpoint()) <= to && !log.is_purged_after(position)?,
         None => false,
     };
     if !stands {
@@ -209,18 +213,18 @@ pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result
 
 /// Goes back to the ledger's entry `to`, as planned; gives how many entries were cut off from Raft's log. If what it takes is not
 /// here any more, nothing was changed; if a disk fails, the next start goes on from there.
-pub async fn go_back(
+pub async fn truncate_fork(
     to: u64,
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
     witness: &Store,
 ) -> Result<usize, Error> {
-    go_back_by(STEP, to, view, ledger, log, witness).await
+    truncate_fork_in_steps(STEP, to, view, ledger, log, witness).await
 }
 
 /// The same, by steps of about `most` bytes.
-pub(crate) async fn go_back_by(
+pub(crate) async fn truncate_fork_in_steps(
     most: usize,
     to: u64,
     view: &View,
@@ -233,15 +237,15 @@ pub(crate) async fn go_back_by(
     if let Some(first) = ledger.block(to.saturating_add(1))?
         && log.first_seen(first.index)?.is_none()
     {
-        return Err(Error::Purged { to, missing: "an entry of the branch" });
+        return Err(Error::Purged { to, missing: "an entry of the forked branch" });
     }
     warn!(
         entries = ledger.state().sequence.saturating_sub(to),
         to,
-        "leaves a branch of the evidence log: what no quorum has signed is undone, and its evidence handed in again"
+        "truncating a forked evidence log: undoing entries that no quorum signed, and resubmitting their requests"
     );
     loop {
-        let Step { to: last, left, position } = step(to, most, view, ledger, log)?;
+        let TruncationStep { to: last, left, position } = step(to, most, view, ledger, log)?;
         witness.leave(&left).await?;
         ledger.undo(last, position).await?;
         if last == to {
@@ -253,7 +257,7 @@ pub(crate) async fn go_back_by(
 }
 
 /// Takes what was left through the cluster.
-pub trait Orders: Clone + Send + Sync + 'static {
+pub trait Resubmitter: Clone + Send + Sync + 'static {
     /// Has it ordered, as whoever leads says; it takes as long as it takes. The error says why it will never be.
     fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>>;
     /// Waits until an exchange with this deadline can expire, whoever leads.
@@ -265,15 +269,15 @@ pub trait Orders: Clone + Send + Sync + 'static {
 /// Resubmits the evidence of the branches that this node left, and the evidence it inherits, until each exchange has a
 /// verdict; if the evidence is refused, it submits the expiry. It also resubmits the operators' orders of those
 /// branches, and what opened later rounds in them until the ledger has these rounds.
-pub async fn hand_in(
+pub async fn resubmit(
     view: Arc<View>,
     ledger: Ledger,
     witness: Store,
-    orders: impl Orders,
+    orders: impl Resubmitter,
 ) -> Result<(), Error> {
     counter!("fairpost_branches_left_total").absolute(witness.times_left()?);
     tokio::try_join!(
-        commands::hand_in(&view, &ledger, &witness, &orders),
+        operator_commands::resubmit(&view, &ledger, &witness, &orders),
         demands(&ledger, &witness, &orders),
         openings(&ledger, &witness, &orders),
     )?;
@@ -290,7 +294,7 @@ struct Turn {
     expires: Option<Timestamp>,
 }
 
-async fn demands(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Result<(), Error> {
+async fn demands(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -> Result<(), Error> {
     let mut due = BTreeSet::new();
     for exchange in witness.all_left()? {
         if ledger.standing(&exchange)?.is_none() {
@@ -332,7 +336,7 @@ async fn take(
     turn: Turn,
     ledger: Ledger,
     witness: Store,
-    orders: impl Orders,
+    orders: impl Resubmitter,
 ) -> Result<(Turn, Option<Turn>), Error> {
     let Turn { exchange, expires, .. } = turn;
     if let Some(deadline) = expires {
@@ -355,19 +359,20 @@ async fn bring_in(
     exchange: ExchangeId,
     demand: Demand,
     ledger: &Ledger,
-    orders: &impl Orders,
+    orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
     let deadline = Signed::<Nro>::parse(&demand.nro).ok().map(|nro| nro.payload().terms.expires);
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "evidence of a branch that was left is in the log again");
+            info!(%exchange, "a request from the truncated fork is in the log again");
             Ok(None)
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "evidence of a branch that was left is refused: the exchange expires after its deadline");
+            warn!(%exchange, ?deadline, "a request from the truncated fork was rejected: the exchange will expire \
+                after its deadline");
             // What is wrong with a certificate may name its person.
-            debug!(%exchange, problem, "why it is refused");
+            debug!(%exchange, problem, "reason for the rejection");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))
         }
     }
@@ -379,17 +384,17 @@ async fn expire(
     exchange: ExchangeId,
     nro: Vec<u8>,
     ledger: &Ledger,
-    orders: &impl Orders,
+    orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
     let demand = Demand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
-        Handed::Decided => info!(%exchange, "an exchange of a branch that was left has expired"),
+        Handed::Decided => info!(%exchange, "an exchange from the truncated fork has expired"),
         Handed::Missing => {
             return Ok(Some(Turn { from: clock::now(), exchange, expires: Some(deadline) }));
         }
         Handed::Refused(problem) => {
-            warn!(%exchange, "an exchange of a branch that was left does not expire");
-            debug!(%exchange, problem, "why it does not expire");
+            warn!(%exchange, "failed to expire an exchange from the truncated fork");
+            debug!(%exchange, problem, "reason why it did not expire");
         }
     }
     Ok(None)
@@ -409,7 +414,7 @@ async fn order(
     exchange: &ExchangeId,
     demand: Demand,
     ledger: &Ledger,
-    orders: &impl Orders,
+    orders: &impl Resubmitter,
 ) -> Result<Handed, Error> {
     if let Ok(Err(problem)) = timeout(PLACE, orders.bring_in(demand)).await {
         return Ok(Handed::Refused(problem));
@@ -417,7 +422,7 @@ async fn order(
     let (mut changed, until) = (ledger.watch(), Instant::now() + AGAIN);
     while ledger.standing(exchange)?.is_none() {
         if !matches!(timeout_at(until, changed.changed()).await, Ok(Ok(()))) {
-            debug!(%exchange, "evidence of a branch is not in the log yet; it is handed in again");
+            debug!(%exchange, "a request from the truncated fork is not in the log yet; retrying");
             return Ok(Handed::Missing);
         }
     }
@@ -425,7 +430,7 @@ async fn order(
 }
 
 /// Each opening waits for the round before it. Who else has it, or opens that round by other statements, may be faster.
-async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Result<(), Error> {
+async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Resubmitter) -> Result<(), Error> {
     let mut due = witness.left_openings()?;
     let mut changed = ledger.watch();
     while !due.is_empty() {
@@ -441,8 +446,14 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Res
                 let Some(opening) = witness.left_opening(&exchange, round)? else { continue };
                 // Whether that is so the ledger says, the next time.
                 match orders.order(Command::Round(opening)).await {
-                    Ok(()) => debug!(%exchange, %round, "a round of a branch is open again, says the leader"),
-                    Err(problem) => debug!(%exchange, %round, problem, "a round of a branch is not open yet"),
+                    Ok(()) => {
+                        debug!(%exchange, %round, "the leader reports that a voting round from the truncated fork \
+                            is open again")
+                    }
+                    Err(problem) => {
+                        debug!(%exchange, %round, problem, "a voting round from the truncated fork is not \
+                            open again yet")
+                    }
                 }
                 tried = true;
             }
@@ -462,11 +473,11 @@ async fn openings(ledger: &Ledger, witness: &Store, orders: &impl Orders) -> Res
 pub fn describe() {
     describe_counter!(
         "fairpost_branches_left_total",
-        "How often this node has left a branch of the evidence log that the others do not have."
+        "Times that this server truncated its evidence log to recover from a fork."
     );
     describe_gauge!(
         "fairpost_branch_exchanges",
-        "Exchanges of branches that this node left, whose evidence is yet to be handed in again."
+        "Exchanges from truncated forks that this server has yet to resubmit."
     );
     gauge!("fairpost_branch_exchanges").set(0.0);
 }

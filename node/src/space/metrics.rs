@@ -1,8 +1,8 @@
-//! Metrics of the room on the disk. How much there is, the store tells.
+//! Metrics of the disk-full policy. The store reports the free space itself.
 
 use metrics::{Unit, describe_gauge, gauge};
 
-use super::{Handle, Takes};
+use super::{Handle, WriteMode};
 
 const MARK: &str = "fairpost_disk_mark_bytes";
 const FULL: &str = "fairpost_disk_full";
@@ -11,11 +11,13 @@ pub fn describe() {
     describe_gauge!(
         MARK,
         Unit::Bytes,
-        "With less than so many free bytes this node takes no new exchanges (fairpost_disk_free_bytes)."
+        "Free disk space, in bytes, below which this server accepts no new exchanges (compare \
+         fairpost_disk_free_bytes)."
     );
     describe_gauge!(
         FULL,
-        "1 if this node takes no new exchanges because its disk is full; 2 if it does not follow the others either. It goes on giving proofs."
+        "1 if this server accepts no new exchanges because its disk is full; 2 if it has also stopped replicating. It \
+         still serves proofs."
     );
     gauge!(FULL).set(0.0);
 }
@@ -23,8 +25,8 @@ pub fn describe() {
 pub(super) fn sample(space: &Handle) {
     gauge!(MARK).set((space.0.reserve.bytes() / 2) as f64);
     gauge!(FULL).set(match space.takes() {
-        Takes::All => 0.0,
-        Takes::NothingNew => 1.0,
-        Takes::Nothing => 2.0,
+        WriteMode::All => 0.0,
+        WriteMode::NothingNew => 1.0,
+        WriteMode::Nothing => 2.0,
     });
 }

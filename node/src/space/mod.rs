@@ -1,25 +1,29 @@
-//! What a node still takes in when its disk gets full.
+//! Restricts writes as the disk fills up.
 //!
 //! # Specification
 //!
-//! A node keeps a [`Reserve`] on its disk, which nothing else can fill. It goes by how much room there is beside that, in parts of it:
+//! A server keeps a [`DiskReserve`] that nothing else can fill. Its mode depends on the remaining free space, relative
+//! to the reserve's size:
 //!
-//! | room | what it takes in |
+//! | free space | accepted writes |
 //! |---|---|
-//! | half of the reserve, or more | [all](Takes::All) |
-//! | less | [nothing new](Takes::NothingNew): no exchange begins to be decided here, and another node leads, if one has room |
-//! | less than a quarter | [nothing](Takes::Nothing): it does not follow the leader any more, and writes nothing that can be done without |
+//! | at least half | [all](WriteMode::All) |
+//! | less | [nothing new](WriteMode::NothingNew): no new exchanges, and another server leads if one has space |
+//! | less than a quarter | [nothing](WriteMode::Nothing): it stops replicating, and makes only essential writes |
 //!
-//! Whatever it takes in, it gives verdicts, proofs, evidence, shares and metrics. Once there is room again it goes on as before. Servers fill alike, so all
-//! may come to that at about the same time: then nothing new is decided, and nobody is the worse for it.
+//! In every mode it serves verdicts, proofs, evidence, signature shares and metrics, and it resumes when space is
+//! freed. Servers fill at the same rate, so all may reach this point together; then nothing new is decided, but no
+//! party is harmed.
 //!
-//! If all room is gone before that was noticed, a write fails, and the node [starts again](crate::server::Stopped::ToUseRoom): its databases open in the
-//! reserve. It does so, too, when there is room again and a database has met the lack of it: RocksDB would not merge its files any more.
+//! If the disk fills before this is noticed, a write fails, and the server
+//! [restarts](crate::server::StopReason::DiskWasFull) and opens its databases in the reserve. It also restarts when
+//! space is freed after a database ran out of it, because RocksDB would not resume compaction.
 //!
 //! # Guarantees
 //!
-//! - Whoever is refused is told so in a way that released clients ask again later ([`crate::members::error::disk_full`]).
-//! - It does not waver: what it takes changes only when a quarter of the reserve has come or gone (`it_does_not_waver`).
+//! - Rejections use an error that released clients retry ([`crate::members::error::disk_full`]).
+//! - The mode has hysteresis: it changes only after free space has moved by a quarter of the reserve
+//!   (`it_does_not_waver`).
 
 mod forecast;
 pub mod metrics;
@@ -36,11 +40,11 @@ use tonic::Status;
 use tracing::{error, info, warn};
 
 use crate::consensus;
-use crate::host::beat;
 use crate::host::drain::Drain;
-use crate::host::halt::halted;
+use crate::host::shutdown::halted;
+use crate::host::ticker;
 use crate::members::error as refusal;
-use crate::store::{self, Database, Ledger, Reserve, Space, Takes};
+use crate::store::{self, Database, DiskReserve, DiskSpace, Ledger, WriteMode};
 use forecast::Forecast;
 
 /// How often it is looked.
@@ -53,28 +57,28 @@ const LEAST_KEPT: u64 = 8 << 20;
 const LEAST: Duration = Duration::from_secs(60);
 
 /// What a node takes in with so much room beside its reserve; before that it was this.
-const fn next(now: Takes, room: u64, reserve: u64) -> Takes {
+const fn next(now: WriteMode, room: u64, reserve: u64) -> WriteMode {
     let quarter = reserve / 4;
     let (all, some) = match now {
-        Takes::All => (2 * quarter, quarter),
-        Takes::NothingNew => (3 * quarter, quarter),
-        Takes::Nothing => (3 * quarter, 2 * quarter),
+        WriteMode::All => (2 * quarter, quarter),
+        WriteMode::NothingNew => (3 * quarter, quarter),
+        WriteMode::Nothing => (3 * quarter, 2 * quarter),
     };
     if room >= all {
-        Takes::All
+        WriteMode::All
     } else if room >= some {
-        Takes::NothingNew
+        WriteMode::NothingNew
     } else {
-        Takes::Nothing
+        WriteMode::Nothing
     }
 }
 
 struct Inner {
-    takes: watch::Sender<Takes>,
-    reserve: Reserve,
+    takes: watch::Sender<WriteMode>,
+    reserve: DiskReserve,
     /// Whether the file system can't reserve room.
     without: AtomicBool,
-    space: Mutex<Space>,
+    space: Mutex<DiskSpace>,
     forecast: Mutex<Forecast>,
 }
 
@@ -84,14 +88,14 @@ pub struct Handle(Arc<Inner>);
 
 impl Handle {
     /// Looks how much room there is, and lends the reserve to the databases if they need it: before they are opened.
-    pub fn begin(reserve: Reserve) -> Result<Self, store::Error> {
+    pub fn begin(reserve: DiskReserve) -> Result<Self, store::Error> {
         let space = reserve.space()?;
         if space.free < reserve.bytes() / 2 && reserve.kept() > 0 {
             warn!(
                 free_mib = space.free >> 20,
-                "the disk is full: the databases open in the room that was kept for that"
+                "the disk is full: using the reserved space to open the databases"
             );
-            reserve.lend()?;
+            reserve.release_most()?;
         }
         let (takes, without, forecast) = (watch::Sender::default(), AtomicBool::default(), Mutex::default());
         Ok(Self(Arc::new(Inner { takes, reserve, without, space: Mutex::new(space), forecast })))
@@ -102,14 +106,14 @@ impl Handle {
         self.look().map(drop)
     }
 
-    pub fn takes(&self) -> Takes {
+    pub fn takes(&self) -> WriteMode {
         *self.0.takes.borrow()
     }
 
     /// Refuses what would begin to be decided, if there is no room for it.
     pub fn check(&self) -> Result<(), Status> {
         match self.takes() {
-            Takes::All => Ok(()),
+            WriteMode::All => Ok(()),
             _ => Err(refusal::disk_full()),
         }
     }
@@ -117,7 +121,7 @@ impl Handle {
     /// Refuses what others have decided, if there is no room for that either.
     pub fn check_any(&self) -> Result<(), Status> {
         match self.takes() {
-            Takes::Nothing => Err(refusal::disk_full()),
+            WriteMode::Nothing => Err(refusal::disk_full()),
             _ => Ok(()),
         }
     }
@@ -125,7 +129,7 @@ impl Handle {
     /// In what time nothing new will be taken any more, as the disk has filled lately; zero if that is so now, and none if it does not fill.
     pub fn full_in(&self) -> Option<Duration> {
         match self.takes() {
-            Takes::All => self.0.forecast.lock().reaches(self.0.reserve.bytes() / 2),
+            WriteMode::All => self.0.forecast.lock().reaches(self.0.reserve.bytes() / 2),
             _ => Some(Duration::ZERO),
         }
     }
@@ -136,13 +140,13 @@ impl Handle {
     }
 
     /// Looks once more, and takes what is missing of the reserve; says what the node takes in now if that has changed.
-    fn look(&self) -> Result<Option<Takes>, store::Error> {
+    fn look(&self) -> Result<Option<WriteMode>, store::Error> {
         let (inner, before) = (&self.0, self.takes());
         if !inner.without.load(Ordering::Relaxed)
             && let Err(error) = inner.reserve.keep()
             && !matches!(error, store::Error::DiskFull { .. })
         {
-            warn!(%error, "no room can be reserved on this disk: this node may not start when it is full");
+            warn!(%error, "failed to reserve disk space: this server may not start when the disk is full");
             inner.without.store(true, Ordering::Relaxed);
         }
         let space = inner.reserve.space()?;
@@ -175,21 +179,21 @@ pub struct Service {
 
 impl Service {
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
-        if self.space.takes() != Takes::All {
+        if self.space.takes() != WriteMode::All {
             self.follow(self.space.takes());
         }
         loop {
             metrics::sample(&self.space);
             tokio::select! {
                 () = halted(&mut stop) => return,
-                () = sleep_until(beat::next(EVERY)) => {}
+                () = sleep_until(ticker::next(EVERY)) => {}
             }
             let space = self.space.clone();
             // One that hangs is waited for.
             match spawn_blocking(move || space.look()).await {
                 Ok(Ok(Some(takes))) => self.follow(takes),
                 Ok(Ok(None)) => self.look_for_failures(),
-                Ok(Err(error)) => warn!(%error, "how much room the disk has is not known"),
+                Ok(Err(error)) => warn!(%error, "failed to determine the free disk space"),
                 // The process ends.
                 Err(_) => return,
             }
@@ -198,38 +202,39 @@ impl Service {
 
     /// Has the node start again if there is room, and a database has met the lack of it.
     fn look_for_failures(&self) {
-        if self.space.takes() != Takes::All || self.started.elapsed() < LEAST || *self.fails.borrow() {
+        if self.space.takes() != WriteMode::All || self.started.elapsed() < LEAST || *self.fails.borrow() {
             return;
         }
         let failures = self.databases.iter().map(Database::failures).fold(self.ledger.failures(), u64::max);
         if failures > 0 {
-            warn!(failures, "there was no room for a database to merge its files: this node starts again");
+            warn!(failures, "a database compaction ran out of disk space: restarting");
             self.fails.send_replace(true);
         }
     }
 
-    fn follow(&self, takes: Takes) {
+    fn follow(&self, takes: WriteMode) {
         let free_mib = self.space.0.space.lock().free >> 20;
         self.ledger.has_room(takes, free_mib);
         match takes {
-            Takes::All => {
+            WriteMode::All => {
                 if !self.drain.is_drained() {
-                    self.consensus.rest_no_more();
+                    self.consensus.allow_leadership();
                 }
-                info!(free_mib, "there is room on the disk: this node takes new exchanges");
+                info!(free_mib, "there is enough disk space: accepting new exchanges");
             }
-            Takes::NothingNew => {
+            WriteMode::NothingNew => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
-                    "the disk is almost full: this node takes no new exchanges; make room, and it goes on by itself"
+                    "the disk is almost full: rejecting new exchanges; free some space, and the server resumes \
+                     automatically"
                 );
             }
-            Takes::Nothing => {
+            WriteMode::Nothing => {
                 self.consensus.rest(None);
                 error!(
                     free_mib,
-                    "the disk is full: this node does not follow the others; make room, and it goes on by itself"
+                    "the disk is full: replication has stopped; free some space, and the server resumes automatically"
                 );
             }
         }
@@ -241,8 +246,8 @@ mod tests {
     use super::*;
 
     /// What it takes as the room changes.
-    fn takes(free: &[u64]) -> Vec<Takes> {
-        let mut takes = Takes::All;
+    fn takes(free: &[u64]) -> Vec<WriteMode> {
+        let mut takes = WriteMode::All;
         let change = |free: &u64| {
             takes = next(takes, *free, 100);
             takes
@@ -252,7 +257,7 @@ mod tests {
 
     #[test]
     fn it_takes_less_and_less_and_all_again() {
-        use Takes::{All, Nothing, NothingNew};
+        use WriteMode::{All, Nothing, NothingNew};
         assert_eq!(takes(&[60, 50, 49, 25, 24, 0]), [All, All, NothingNew, NothingNew, Nothing, Nothing]);
         assert_eq!(takes(&[0, 49, 50, 74, 75]), [Nothing, Nothing, NothingNew, NothingNew, All]);
         assert_eq!(takes(&[0, 1000]), [Nothing, All]);
@@ -260,7 +265,7 @@ mod tests {
 
     #[test]
     fn it_does_not_waver() {
-        use Takes::{All, Nothing, NothingNew};
+        use WriteMode::{All, Nothing, NothingNew};
         assert_eq!(takes(&[49, 51, 49, 74]), [NothingNew; 4]);
         assert_eq!(takes(&[24, 26, 24, 49]), [Nothing; 4]);
         assert_eq!(takes(&[49, 75, 51, 74]), [NothingNew, All, All, All]);

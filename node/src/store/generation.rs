@@ -1,18 +1,20 @@
-//! The ledger's database, and another one beside it that a snapshot is written to, until it takes its place.
+//! Atomically replaces the ledger's database with one built from a snapshot.
 //!
 //! # Specification
 //!
-//! A **generation** is one database of the ledger. The first lies in `ledger`, later ones in `ledger-2` and so on;
-//! `ledger.json` says which of them is the ledger (without that file, the first). A snapshot goes into a new generation.
-//! Once it is whole and synced, `ledger.json` is replaced, and with that it is the ledger.
+//! A **generation** is one database of the ledger. The first is in `ledger`, later ones in `ledger-2` and so on.
+//! `ledger.json` names the current one; without that file it is the first. A snapshot is written to a new generation,
+//! which becomes current when it is complete and synced and `ledger.json` is replaced.
 //!
 //! # Guarantees
 //!
-//! - After a crash at any moment the ledger is the old one or the new one, as a whole ([`Staging::install`]; test
+//! - After a crash at any moment, the ledger is entirely the old one or entirely the new one
+//!   ([`StagingGeneration::install`]; test
 //!   `a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_the_new_one`).
-//! - A snapshot takes the ledger's place only if it has, in the same places, what came from the log while it was on its way
-//!   ([`Ready::check`]; `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
-//! - What is not the ledger is removed: at the start, and when its last reader is gone ([`Generation`]).
+//! - A snapshot is installed only if it agrees with the entries applied during its transfer
+//!   ([`ReadyGeneration::check`];
+//!   `a_snapshot_that_has_something_else_than_came_meanwhile_does_not_take_the_ledgers_place`).
+//! - Other generations are removed at start-up, and when their last reader is gone ([`Generation`]).
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -31,39 +33,42 @@ use super::ledger::{
     MEMBERSHIP, META, POSITION, STATE, TAKEN, TOKENS, VOUCHERS, block, progress, put_block, put_exchange,
     put_nodes,
 };
-use super::{Column, Database, Durability, Error, Folder, Handle, Ledger, Memory, Ops, Order, Store, Writer};
-use crate::ledger::{Exchange, Progress, State, Verified};
+use super::{
+    Column, DataDir, Database, Durability, Error, Handle, Ledger, MemoryBudget, Order, Store, WriteOps,
+    Writer,
+};
+use crate::ledger::{Exchange, Progress, State, VerifiedBlock};
 
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;
 
 /// Where generations are opened.
 #[derive(Clone)]
-pub struct Home {
-    folder: Arc<Folder>,
-    memory: Memory,
+pub struct LedgerLocation {
+    folder: Arc<DataDir>,
+    memory: MemoryBudget,
     on_fatal: Arc<dyn Fn(&Error) + Send + Sync>,
 }
 
-impl Home {
+impl LedgerLocation {
     /// In this folder, with this memory; `on_fatal` hears of a database that can't be written.
     pub fn new(
-        folder: Arc<Folder>,
-        memory: Memory,
+        folder: Arc<DataDir>,
+        memory: MemoryBudget,
         on_fatal: impl Fn(&Error) + Send + Sync + 'static,
     ) -> Self {
         Self { folder, memory, on_fatal: Arc::new(on_fatal) }
     }
 
     /// The folder.
-    pub(super) fn folder(&self) -> &Folder {
+    pub(super) fn folder(&self) -> &DataDir {
         &self.folder
     }
 
     /// The generation that is the ledger; others are removed.
     pub(super) fn current(&self) -> Result<Generation, Error> {
         let number = self.folder.generation()?;
-        self.folder.tidy(number)?;
+        self.folder.remove_other_generations(number)?;
         let generation = self.open(number)?;
         generation.leftover.0.store(false, Ordering::SeqCst);
         Ok(generation)
@@ -115,16 +120,17 @@ impl Drop for Leftover {
         if self.0.load(Ordering::SeqCst)
             && let Err(error) = std::fs::remove_dir_all(&self.1)
         {
-            warn!(path = %self.1.display(), %error, "a ledger that is not in use was not removed; the next start will");
+            warn!(path = %self.1.display(), %error, "failed to remove an unused ledger database; will retry at \
+                the next start");
         }
     }
 }
 
-/// A generation on its way. Dropped before `Staging::install`, it is removed.
-pub struct Staging {
+/// A generation on its way. Dropped before `StagingGeneration::install`, it is removed.
+pub struct StagingGeneration {
     ledger: Ledger,
     generation: Generation,
-    ops: Ops,
+    ops: WriteOps,
     /// The exchanges in `ops`, and their last rounds.
     fresh: HashMap<ExchangeId, Round>,
     /// The ledger's last entry when this began.
@@ -135,7 +141,7 @@ pub struct Staging {
     turn: OwnedMutexGuard<()>,
 }
 
-impl Staging {
+impl StagingGeneration {
     pub(super) fn new(ledger: Ledger, turn: OwnedMutexGuard<()>) -> Result<Self, Error> {
         Self::make(ledger, turn, false)
     }
@@ -161,7 +167,7 @@ impl Staging {
             own.database.copy_to(&path)?;
         }
         let generation = home.open(number)?;
-        Ok(Self { ledger, generation, ops: Ops::new(), fresh: HashMap::new(), began, copied, turn })
+        Ok(Self { ledger, generation, ops: WriteOps::new(), fresh: HashMap::new(), began, copied, turn })
     }
 
     /// The last round of this exchange that was put.
@@ -175,7 +181,7 @@ impl Staging {
         }
     }
 
-    pub async fn put_block(&mut self, verified: &Verified) -> Result<(), Error> {
+    pub async fn put_block(&mut self, verified: &VerifiedBlock) -> Result<(), Error> {
         put_block(&mut self.ops, &verified.block);
         put_nodes(&mut self.ops, &verified.nodes);
         self.write_if_large().await
@@ -195,7 +201,7 @@ impl Staging {
 
     /// Puts the votes of a quorum on the last entry, as the witness writes them down: whoever takes a snapshot from this node in turn is shown
     /// them.
-    pub fn put_vouchers(&mut self, votes: Vec<u8>) {
+    pub fn put_checkpoint_votes(&mut self, votes: Vec<u8>) {
         self.ops.put(META, VOUCHERS, votes);
     }
 
@@ -206,7 +212,7 @@ impl Staging {
         position: Option<Bytes>,
         membership: Option<Bytes>,
         state: State,
-    ) -> Result<Ready, Error> {
+    ) -> Result<ReadyGeneration, Error> {
         let from = Arc::clone(&self.ledger.generation());
         let mut next: Option<Vec<u8>> = (!self.copied).then(Vec::new);
         while let Some(start) = next {
@@ -225,7 +231,7 @@ impl Staging {
         self.ops.put(META, TAKEN, state.sequence.to_be_bytes().to_vec());
         self.generation.writer.write(std::mem::take(&mut self.ops), Durability::Synced).await?;
         let Self { ledger, generation, began, turn, .. } = self;
-        Ok(Ready { ledger, generation, state, checked: AtomicU64::new(began), _turn: turn })
+        Ok(ReadyGeneration { ledger, generation, state, checked: AtomicU64::new(began), _turn: turn })
     }
 
     /// Takes entries of another database along, up to a batch; gives the key that comes next.
@@ -250,8 +256,8 @@ impl Staging {
     }
 }
 
-/// A generation that is whole and synced. Dropped before [`Ready::install`], it is removed.
-pub struct Ready {
+/// A generation that is whole and synced. Dropped before [`ReadyGeneration::install`], it is removed.
+pub struct ReadyGeneration {
     ledger: Ledger,
     generation: Generation,
     state: State,
@@ -260,7 +266,7 @@ pub struct Ready {
     _turn: OwnedMutexGuard<()>,
 }
 
-impl Ready {
+impl ReadyGeneration {
     /// Checks that it has the same leaves in the same places as all entries that the ledger got since this began. What was there before is
     /// compared by whoever puts the blocks, and what was found the same is not compared again.
     ///
@@ -314,13 +320,13 @@ mod tests {
     use fairpost_proto::ids::ClusterId;
 
     use super::*;
-    use crate::store::Identity;
+    use crate::store::DataDirOwner;
     use crate::store::ledger::BLOCKS;
 
-    fn home(path: &std::path::Path) -> Home {
-        let identity = Identity { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
-        let folder = Arc::new(Folder::open(path, &identity).unwrap());
-        Home::new(folder, Memory::new(8 << 20), |error| panic!("{error}"))
+    fn home(path: &std::path::Path) -> LedgerLocation {
+        let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
+        let folder = Arc::new(DataDir::open(path, &identity).unwrap());
+        LedgerLocation::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))
     }
 
     #[tokio::test]
@@ -340,11 +346,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let home = home(dir.path());
         let ledger = Ledger::open(home.clone()).unwrap();
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(BLOCKS, 1_u64.to_be_bytes(), vec![1]);
         ledger.write(ops, Durability::Synced).await.unwrap();
         drop(ledger);
         let refused = Ledger::open(home).map(drop).unwrap_err();
-        assert!(refused.to_string().contains("stands at entry 0, and has blocks up to entry 1"), "{refused}");
+        assert!(
+            refused.to_string().contains("applied up to entry 0, but has blocks up to entry 1"),
+            "{refused}"
+        );
     }
 }

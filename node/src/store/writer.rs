@@ -1,20 +1,20 @@
-//! The one thread that writes a database.
+//! The single thread that writes a database, with group commit.
 //!
 //! # Specification
 //!
-//! The thread takes what is queued, up to [`BATCH_BYTES`], as one batch; writes it; syncs it if one of the
-//! writes asked for that; then answers each write, in the order of the queue. Many writers so share one sync.
+//! The thread takes up to [`BATCH_BYTES`] from its queue, writes them as one batch, syncs if any write requires it, and
+//! then responds to each write in order. Many writers thus share one sync.
 //!
-//! A write that fails leaves the disk in a state nobody can vouch for (after a failed `fsync` the kernel may
-//! have dropped the pages), so there is no second try: it and all that is queued fail with the same error, all
-//! later writes are refused with it, and `on_fatal` is told, which stops the node.
+//! A failed write leaves the disk in an unknown state (after a failed `fsync` the kernel may have dropped the pages),
+//! so it is not retried. It and all queued and later writes fail with the same error, and `on_fatal` is called, which
+//! stops the server.
 //!
 //! # Guarantees
 //!
-//! - An answer comes after the write, and after the sync if one was asked for (`run`; test
+//! - A response follows the write, and the sync if one was requested (`run`; test
 //!   `nothing_is_answered_before_it_is_written_and_synced`).
-//! - Answers come in the order of the queue (same test), and each write is answered once, unless the writer's
-//!   thread itself breaks down, which `on_fatal` is told.
+//! - Responses are in queue order (same test), and each write gets exactly one, unless the thread itself fails, which
+//!   calls `on_fatal`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, mpsc as std_mpsc};
@@ -24,7 +24,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Database, Error, Ops, Store, metrics};
+use super::{Database, Error, Store, WriteOps, metrics};
 
 /// How many writes may wait; whoever comes next waits for a place.
 const QUEUE: usize = 1024;
@@ -43,7 +43,11 @@ pub enum Durability {
 /// Where a writer's batches go: a database, or in tests a disk that is slow or broken.
 pub(crate) trait Sink: Send + 'static {
     /// Makes all changes together, in order, and syncs them if `durability` says so.
-    fn write(&mut self, ops: &mut dyn Iterator<Item = &Ops>, durability: Durability) -> Result<(), Error>;
+    fn write(
+        &mut self,
+        ops: &mut dyn Iterator<Item = &WriteOps>,
+        durability: Durability,
+    ) -> Result<(), Error>;
 
     /// Syncs all that was written.
     fn flush(&mut self) -> Result<(), Error>;
@@ -87,7 +91,7 @@ impl Writer {
             let run = AssertUnwindSafe(|| run(&mut sink, &mut receiver, store, &failed));
             let ended = catch_unwind(run).unwrap_or_else(|_| Err(Error::Panicked { store: store.name() }));
             if let Err(error) = &ended {
-                tracing::error!(store = store.name(), %error, "the store cannot write");
+                tracing::error!(store = store.name(), %error, "a database write failed");
                 let _ = failed.set(error.clone());
                 on_fatal(error);
             }
@@ -138,7 +142,7 @@ impl Handle {
     /// # Errors
     ///
     /// The error that stopped the writer, or [`Error::Closed`].
-    pub async fn write(&self, ops: Ops, durability: Durability) -> Result<(), Error> {
+    pub async fn write(&self, ops: WriteOps, durability: Durability) -> Result<(), Error> {
         let (sender, receiver) = oneshot::channel();
         self.write_then(ops, durability, move |result| _ = sender.send(result)).await?;
         receiver.await.unwrap_or_else(|_| Err(self.ended()))
@@ -152,7 +156,7 @@ impl Handle {
     /// The error that stopped the writer, or [`Error::Closed`]: then nothing is queued, and `then` is dropped.
     pub async fn write_then(
         &self,
-        ops: Ops,
+        ops: WriteOps,
         durability: Durability,
         then: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Result<(), Error> {
@@ -178,7 +182,7 @@ enum Item {
 }
 
 struct Write {
-    ops: Ops,
+    ops: WriteOps,
     durability: Durability,
     then: Box<dyn FnOnce(Result<(), Error>) + Send>,
 }
@@ -262,7 +266,7 @@ mod tests {
     impl Sink for Disk {
         fn write(
             &mut self,
-            ops: &mut dyn Iterator<Item = &Ops>,
+            ops: &mut dyn Iterator<Item = &WriteOps>,
             durability: Durability,
         ) -> Result<(), Error> {
             self.leave.recv().unwrap()?;
@@ -296,7 +300,7 @@ mod tests {
 
     impl Bench {
         async fn queue(&self, number: usize, durability: Durability) {
-            let mut ops = Ops::new();
+            let mut ops = WriteOps::new();
             ops.put(A, [0], vec![0]);
             let events = Arc::clone(&self.events);
             let note = move |result: Result<(), Error>| {
@@ -366,11 +370,11 @@ mod tests {
         let bench = bench();
         bench.queue(0, Durability::Buffered).await;
         bench.leave.send(Err(full())).unwrap();
-        let waiting = bench.handle.write(Ops::new(), Durability::Buffered).await;
+        let waiting = bench.handle.write(WriteOps::new(), Durability::Buffered).await;
         assert_eq!(waiting, Err(full()), "queued behind the failure");
         // The thread has ended, and nobody gave leave for another write.
         assert_eq!(bench.thread.join().unwrap(), Err(full()));
-        assert_eq!(bench.handle.write(Ops::new(), Durability::Synced).await, Err(full()));
+        assert_eq!(bench.handle.write(WriteOps::new(), Durability::Synced).await, Err(full()));
         assert_eq!(*bench.events.lock(), [Event::Answered(0, false)]);
         assert_eq!(*bench.fatal.lock(), Some(full()), "the node was told to stop");
     }
@@ -379,11 +383,15 @@ mod tests {
     async fn a_panic_in_an_answer_stops_the_node_too() {
         let bench = bench();
         bench.leave.send(Ok(())).unwrap();
-        bench.handle.write_then(Ops::new(), Durability::Buffered, |_| panic!("on purpose")).await.unwrap();
+        bench
+            .handle
+            .write_then(WriteOps::new(), Durability::Buffered, |_| panic!("on purpose"))
+            .await
+            .unwrap();
         let broken = Error::Panicked { store: "log" };
         assert_eq!(bench.thread.join().unwrap(), Err(broken.clone()));
         assert_eq!(*bench.fatal.lock(), Some(broken.clone()));
-        assert_eq!(bench.handle.write(Ops::new(), Durability::Buffered).await, Err(broken));
+        assert_eq!(bench.handle.write(WriteOps::new(), Durability::Buffered).await, Err(broken));
     }
 
     #[tokio::test]
@@ -391,7 +399,7 @@ mod tests {
         let bench = bench();
         bench.handle.close().await;
         bench.thread.join().unwrap().unwrap();
-        let refused = bench.handle.write(Ops::new(), Durability::Buffered).await;
+        let refused = bench.handle.write(WriteOps::new(), Durability::Buffered).await;
         assert_eq!(refused, Err(Error::Closed { store: "log" }));
         assert_eq!(*bench.fatal.lock(), None, "closing is no failure");
     }

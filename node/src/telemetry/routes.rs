@@ -1,10 +1,10 @@
-//! What is served where, and to whom.
+//! The HTTP routes and their access rules.
 //!
 //! # Guarantees
 //!
 //! On loopback, a request must name a loopback address or `localhost` ([`host`]), which prevents DNS rebinding. The
-//! status page loads nothing, is shown in no frame and sends nothing anywhere ([`page::Document::policy`]). Nothing is
-//! cached.
+//! status page loads no external resource, cannot be framed, and sends no data elsewhere ([`page::Document::policy`]).
+//! Nothing is cached.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -20,7 +20,7 @@ use tower::ServiceExt as _;
 
 use super::assess::{self, Node};
 use super::verdicts::Counts;
-use super::{Handle, Life, page};
+use super::{Handle, Lifecycle, page};
 use crate::host::clock;
 use crate::telemetry::health::Check;
 
@@ -86,8 +86,8 @@ fn host<B>(request: &Request<B>) -> Result<(), Response<Body>> {
     match request.uri().authority().into_iter().chain([&named]).find(|authority| !is_here(authority)) {
         None => Ok(()),
         Some(_) => {
-            let problem = "this listener answers only to a loopback address or localhost in the Host header; a proxy before it \
-                           has to set that\n";
+            let problem = "this listener answers only to a loopback address or localhost in the Host header; a \
+                reverse proxy must set it\n";
             Err(respond(StatusCode::MISDIRECTED_REQUEST, TEXT, problem.into()))
         }
     }
@@ -118,7 +118,7 @@ async fn nowhere() -> Response<Body> {
 }
 
 async fn wrong_method() -> Response<Body> {
-    respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "nothing can be changed here: GET and HEAD only\n".into())
+    respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "this listener is read-only: GET and HEAD only\n".into())
 }
 
 async fn metrics(State(node): State<Handle>) -> Response<Body> {
@@ -196,9 +196,9 @@ async fn status(State(node): State<Handle>) -> Response<Body> {
     }
 }
 
-fn form(node: &Handle, life: &Life) -> Form {
+fn form(node: &Handle, life: &Lifecycle) -> Form {
     let (version, stage, checks) = (VERSION, life.word(), life.checks());
-    let Life::Running(running) = life else {
+    let Lifecycle::Running(running) = life else {
         let options = &node.0.options;
         let node = Node {
             name: options.name.clone(),
@@ -224,7 +224,7 @@ async fn status_page(State(node): State<Handle>) -> Response<Body> {
     let life = node.0.life.load_full();
     let (checks, not_ready) = (life.checks(), life.not_ready());
     let (report, recent, log_size) = match &*life {
-        Life::Running(running) => {
+        Lifecycle::Running(running) => {
             let (recent, ledger) = (running.verdicts.recent(clock::now()), &running.own.contact.ledger);
             (Some(running.report().await), Some(recent), Some(ledger.state().log.size()))
         }

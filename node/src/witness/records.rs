@@ -1,11 +1,11 @@
-//! What a member has on disk of its own part, as values: [`super::store`] reads and writes them, `engine` decides by them.
+//! The witness's persistent records: [`super::store`] reads and writes them, and `engine` decides by them.
 
 use fairpost_proto::entry::Demand;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::vote::Certificate;
 
-use super::tally::{self, Leaves};
+use super::tally::{self, LeafSet};
 use crate::ledger::Block;
 
 /// Whether this server may sign at all.
@@ -41,21 +41,24 @@ impl SigningState {
     pub fn problem(&self) -> Option<String> {
         match self {
             Self::Open => None,
-            Self::Locked => Some("its share is locked; `fairpostctl share open` opens it".into()),
-            Self::NoShare => {
-                Some("the key was made without this node; it needs a share from a resharing".into())
-            }
-            Self::Damaged { problem } => Some(format!("its share is damaged: {problem}")),
+            Self::Locked => Some("its key share is locked; unlock it with `fairpostctl share open`".into()),
+            Self::NoShare => Some(
+                "the cluster key was generated without this server; it needs a key share from a resharing"
+                    .into(),
+            ),
+            Self::Damaged { problem } => Some(format!("its key share is damaged: {problem}")),
             Self::Lost { expected, found } => Some(format!(
-                "the share is bound to witness store {expected}, and here is {}; this node needs a new share",
+                "the key share is bound to witness database {expected}, but found {}; this server needs a new key \
+                 share",
                 found.as_deref().unwrap_or("none")
             )),
             Self::Waits { told, needed } => Some(format!(
-                "it waits for members to tell what they hold of it: {told} of {needed} have, itself included"
+                "it is waiting for members to confirm that it was not rolled back: {told} of {needed} have, itself \
+                 included"
             )),
             Self::RolledBack { own, found } => Some(format!(
-                "it was rolled back: its witness store ends with number {own}, and members hold what it signed under number \
-                 {found}; this node needs a new share"
+                "it was rolled back: its witness database ends at signature number {own}, but members have its \
+                 signature number {found}; this server needs a new key share"
             )),
         }
     }
@@ -63,19 +66,19 @@ impl SigningState {
 
 /// A ballot that this server chose, stored before it was signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chosen {
+pub struct ChosenBallot {
     pub number: u64,
-    pub leaves: Leaves,
+    pub leaves: LeafSet,
 }
 
-impl Chosen {
+impl ChosenBallot {
     /// The choice, if it was made for just this block: if it ends in the same log, and its leaves still make the ballot that
     /// was chosen. A ledger that was lost and rebuilt may have other leaves under the same sequence, or other leaves before
     /// them, and those were never chosen. Choices of before do not name the log.
     pub(super) fn of(
         block: &Block,
         number: u64,
-        leaves: Leaves,
+        leaves: LeafSet,
         ballot: Digest,
         log: Option<Digest>,
     ) -> Option<Self> {
@@ -86,7 +89,7 @@ impl Chosen {
 
 /// Where the certificate of a leaf lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct CertificateLocation {
     pub round: Round,
     pub sequence: u64,
     /// Which entry it is ([`name`]).
@@ -96,7 +99,7 @@ pub struct Held {
 
 /// What a statement says beside where it belongs: stored before it was signed.
 #[derive(Clone, Debug)]
-pub struct Stated {
+pub struct StoredStatement {
     pub number: u64,
     /// The certificate of the highest round.
     pub certificate: Option<Certificate>,
@@ -121,7 +124,7 @@ pub fn name(block: &Block) -> Digest {
 
 /// What an exchange without a token brings from earlier epochs.
 #[derive(Clone, Debug)]
-pub struct Inherited {
+pub struct InheritedState {
     /// It can't be decided if it was created until this time.
     pub since: Timestamp,
     /// Whether an epoch has kept it by claims.
@@ -132,14 +135,14 @@ pub struct Inherited {
     pub certificate: Option<Certificate>,
 }
 
-impl Inherited {
+impl InheritedState {
     pub const fn nothing(since: Timestamp) -> Self {
         Self { since, is_blocked: false, voted: None, certificate: None }
     }
 }
 
 /// What a member knows of an exchange that has no token there.
-pub struct Undecided {
+pub struct UndecidedState {
     pub certificate: Option<Certificate>,
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,

@@ -1,36 +1,39 @@
-//! What this server has signed, promised and seen: local, never in a snapshot, never rewritten by Raft.
+//! The witness store: everything that this server has signed, promised and seen. It is local, never in a snapshot, and
+//! never overwritten by Raft.
 //!
 //! # Guarantees
 //!
-//! - It belongs to one share: a share that was bound to another store (or whose store is gone) does not sign
+//! - It belongs to one key share. A share that is bound to another store, or whose store is lost, does not sign
 //!   ([`Store::open`]; `a_share_without_its_store_does_not_sign`).
-//! - A choice counts only for the leaves that it was made for, whatever the ledger has by now under that sequence
+//! - A choice applies only to the leaves for which it was made, whatever the ledger now has under that sequence number
 //!   ([`Store::chosen`]; `a_choice_is_for_the_leaves_it_was_made_for`).
-//! - Votes, promises, statements, acknowledgements, certificates and first-seen receipts are synced before the call that
-//!   wrote them returns; a promise, the statement that it was made with, and what opened the rounds before are written as a whole.
-//! - What a member is blamed for, and that it was cleared, is there after a restart (`Store::blamed`;
+//! - Votes, promises, statements, acknowledgements, certificates and first-seen receipts are synced before the write
+//!   returns. A promise, its statement, and the openings of earlier rounds are written atomically.
+//! - Blame and its clearing survive a restart (`Store::blamed`;
 //!   `what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too`).
-//! - A roll-back that was found stays found ([`Store::roll_back`]; `who_is_shown_a_later_number_of_its_own_signs_nothing_any_more`).
-//! - The log counts as vouched for up to an entry once the votes of a quorum on it are on disk ([`Store::vouch`];
+//! - A detected rollback is remembered permanently ([`Store::roll_back`];
+//!   `who_is_shown_a_later_number_of_its_own_signs_nothing_any_more`).
+//! - An entry is a checkpoint once a quorum's votes on it are on disk ([`Store::set_checkpoint`];
 //!   `what_shows_that_the_log_is_vouched_for_is_there_after_a_restart`).
-//! - Of each member the object with the highest number that it signed is written with what is written anyway, and by a sync of
-//!   its own only when the node stops ([`Store::note`]; `what_others_signed_last_goes_to_disk_with_what_is_written_anyway`).
-//! - Each write is synced before the next one: after a power cut only the last record can be torn, and nobody was told that it was saved
+//! - Each member's latest signature is written along with other writes, and synced separately only at shutdown
+//!   ([`Store::note`]; `what_others_signed_last_goes_to_disk_with_what_is_written_anyway`).
+//! - Each write is synced before the next, so a power cut can tear only the last record, which was never acknowledged
 //!   ([`crate::store`]; `what_the_witness_store_drops_and_notes_is_synced`).
-//! - What it had in a branch that it left stays: certificates can be shown, evidence handed in ([`Store::leave`];
-//!   `what_was_in_a_branch_that_was_left_is_still_there`).
-//! - A certificate that another member handed over is synced with its evidence, and stays ([`Store::take_over`]).
-//! - What parties have signed goes when the ledger's own does, or would have, had there been a verdict ([`Store::drop_signed`];
-//!   `what_the_ledger_drops_the_witness_store_drops_too`, `what_never_got_a_verdict_is_dropped_too`).
-//! - A certificate can be shown without the ledger in which it was given ([`Store::put_certificates`];
+//! - Data from a truncated fork is kept, so its certificates can be proved and its evidence resubmitted
+//!   ([`Store::leave`]; `what_was_in_a_branch_that_was_left_is_still_there`).
+//! - A certificate received from another member is synced with its evidence, and kept ([`Store::take_over`]).
+//! - The parties' signed evidence is deleted when the ledger's is, or would be if there were a verdict
+//!   ([`Store::drop_signed`]; `what_the_ledger_drops_the_witness_store_drops_too`,
+//!   `what_never_got_a_verdict_is_dropped_too`).
+//! - A certificate can be proved without the ledger in which it formed ([`Store::put_certificates`];
 //!   `a_certificate_is_stated_although_the_ledger_that_had_it_is_lost`).
-//! - Which certificates it has of an exchange is known whatever the ledger has become since ([`Store::held`];
+//! - An exchange's stored certificates can be listed, however the ledger has changed since ([`Store::held`];
 //!   `a_certificate_of_another_log_is_known`).
 
 pub(super) mod blamed;
 mod bundles;
 mod inherited;
-mod left;
+mod truncated_forks;
 
 use std::sync::Arc;
 
@@ -45,15 +48,15 @@ use fairpost_proto::vote::{Certificate, Vote};
 use parking_lot::Mutex;
 use rand::RngCore as _;
 
-use super::newest::{Newest, Numbered};
-pub use super::records::{Chosen, Held, Receipt, SigningState, Stated, name};
-use super::rules::{Log, Signed};
-use super::tally::{self, Counted, Leaves, Tally};
+use super::latest_signatures::{LatestSignatures, NumberedSignature};
+pub use super::records::{CertificateLocation, ChosenBallot, Receipt, SigningState, StoredStatement, name};
+use super::rules::{Log, PriorSignatures};
+use super::tally::{self, CountedVote, LeafSet, Tally};
 use crate::keys::{self, KeySource};
 use crate::ledger::{Block, read_time};
-use crate::store::{self, Column, Database, Durability, Handle, Ops, Order};
+use crate::store::{self, Column, Database, Durability, Handle, Order, WriteOps};
 pub use inherited::Index;
-pub use left::Left;
+pub use truncated_forks::TruncatedEntry;
 
 const VOTED: Column = Column::new("voted");
 const BALLOTS: Column = Column::unfiltered("ballots");
@@ -105,9 +108,9 @@ const ROLLED_BACK: &[u8] = b"rolled back";
 /// Why the witness store can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("witness store: {0}")]
+    #[error("witness database: {0}")]
     Store(#[from] store::Error),
-    #[error("a witness record is damaged: {0}")]
+    #[error("a record in the witness database is damaged: {0}")]
     Damaged(String),
     #[error(transparent)]
     Share(#[from] keys::Error),
@@ -119,7 +122,7 @@ impl From<cbor::Error> for Error {
     }
 }
 
-impl Stated {
+impl StoredStatement {
     fn to_bytes(&self) -> Vec<u8> {
         let certificate = self.certificate.as_ref().map(Certificate::to_bytes);
         let mut writer = Writer::new();
@@ -167,9 +170,9 @@ pub struct Deadlines {
 pub struct Store {
     database: Database,
     writer: Handle,
-    newest: Arc<Mutex<Newest>>,
-    vouched: Arc<left::Vouched>,
-    arrivals: Arc<inherited::Arrivals>,
+    newest: Arc<Mutex<LatestSignatures>>,
+    vouched: Arc<truncated_forks::Checkpoint>,
+    arrivals: Arc<inherited::PendingImports>,
 }
 
 impl Store {
@@ -204,8 +207,8 @@ impl Store {
         let (newest, vouched, arrivals) = Default::default();
         let store = Self { database, writer, newest, vouched, arrivals };
         store.restore_newest()?;
-        store.restore_vouched()?;
-        if share.held() == keys::Held::Nothing {
+        store.restore_checkpoint()?;
+        if share.held() == keys::ShareAvailability::Nothing {
             let standing =
                 share.damage().map(|problem| SigningState::Damaged { problem: problem.to_owned() });
             return Ok((store, standing.unwrap_or(SigningState::NoShare)));
@@ -227,7 +230,9 @@ impl Store {
         };
         let standing = match (standing, store.rolled_back()?) {
             (SigningState::Open, Some((own, found))) => SigningState::RolledBack { own, found },
-            (SigningState::Open, None) if share.held() == keys::Held::Locked => SigningState::Locked,
+            (SigningState::Open, None) if share.held() == keys::ShareAvailability::Locked => {
+                SigningState::Locked
+            }
             (standing, _) => standing,
         };
         Ok((store, standing))
@@ -255,7 +260,7 @@ impl Store {
     }
 
     pub async fn write_newest(&self) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         self.put_newest(&mut ops);
         if ops.is_empty() {
             return Ok(());
@@ -263,7 +268,7 @@ impl Store {
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
 
-    fn put_newest(&self, ops: &mut Ops) {
+    fn put_newest(&self, ops: &mut WriteOps) {
         for (member, bytes) in self.newest.lock().take_changed() {
             ops.put(NEWEST, member.as_bytes(), bytes);
         }
@@ -272,7 +277,7 @@ impl Store {
     /// Keeps, synced, that this server was rolled back: it remembered to have numbered as far as `own`, and had signed
     /// something under the number `found`.
     pub async fn roll_back(&self, own: u64, found: u64) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, ROLLED_BACK, Writer::new().array(2).uint(own).uint(found).finish());
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
@@ -280,7 +285,7 @@ impl Store {
     pub(crate) fn rolled_back(&self) -> Result<Option<(u64, u64)>, Error> {
         let Some(bytes) = self.database.get(META, ROLLED_BACK)? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        reader.array_of("a roll-back", 2, "2")?;
+        reader.array_of("a rollback marker", 2, "2")?;
         let numbers = (reader.uint()?, reader.uint()?);
         reader.finish()?;
         Ok(Some(numbers))
@@ -299,17 +304,17 @@ impl Store {
     async fn mark(&self) -> Result<[u8; 16], Error> {
         let mut id = [0; 16];
         rand::rngs::OsRng.fill_bytes(&mut id);
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         ops.put(META, ID, id.to_vec());
         self.writer.write(ops, Durability::Synced).await?;
         Ok(id)
     }
 
     /// What this server has signed about an exchange: its vote and its acknowledgement in this round, and its promise.
-    pub fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<Signed, Error> {
+    pub fn signed(&self, exchange: &ExchangeId, round: Round) -> Result<PriorSignatures, Error> {
         let voted = self.database.get(VOTED, voted_key(exchange, round))?;
         let promised = self.database.get(PROMISED, exchange.as_bytes())?;
-        Ok(Signed {
+        Ok(PriorSignatures {
             voted: voted
                 .map(|bytes| Digest::from_slice(&bytes).ok_or_else(|| damaged("a vote")))
                 .transpose()?,
@@ -347,7 +352,7 @@ impl Store {
         if self.receipt(exchange)?.is_some() {
             return Ok(());
         }
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         put_receipt(&mut ops, exchange, receipt);
         Ok(self.writer.write(ops, Durability::Synced).await?)
     }
@@ -372,9 +377,9 @@ impl Store {
             let nro = if column == RECEIPTS {
                 Receipt::parse(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
-                Some(left::read_opening(&value)?.nro)
+                Some(truncated_forks::read_opening(&value)?.nro)
             } else {
-                Some(left::read_demand(&value)?.nro)
+                Some(truncated_forks::read_demand(&value)?.nro)
             };
             if let Some(nro) = nro {
                 let nro = Cose::<Nro>::parse(&nro).map_err(|error| Error::Damaged(error.to_string()))?;
@@ -389,7 +394,7 @@ impl Store {
     /// Drops what parties have signed in these exchanges; there is nothing to drop any more of entries before `next`. When a receipt
     /// was first seen stays.
     pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for exchange in exchanges {
             if let Some(Receipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
                 put_receipt(&mut ops, exchange, &Receipt { seen, signed: None });
@@ -422,7 +427,7 @@ impl Store {
     }
 
     /// The ballot chosen for just this block.
-    pub fn chosen(&self, block: &Block) -> Result<Option<Chosen>, Error> {
+    pub fn chosen(&self, block: &Block) -> Result<Option<ChosenBallot>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
         let named = match reader.array("a ballot", 4)? {
@@ -431,11 +436,11 @@ impl Store {
             found => return Err(cbor::Error::Length { what: "a ballot", expected: "3 or 4", found }.into()),
         };
         let number = reader.uint()?;
-        let leaves = Leaves::parse(reader.bytes()?, block.leaves.len());
+        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len());
         let ballot = Digest::new(reader.bytes32("the ballot's root")?);
         let log = if named { Some(Digest::new(reader.bytes32("the log's root")?)) } else { None };
         reader.finish()?;
-        Ok(leaves.and_then(|leaves| Chosen::of(block, number, leaves, ballot, log)))
+        Ok(leaves.and_then(|leaves| ChosenBallot::of(block, number, leaves, ballot, log)))
     }
 
     /// Whether a ballot was chosen under this sequence, whatever the block: none if not, else whether it is for any leaf.
@@ -460,10 +465,10 @@ impl Store {
     /// receipts that are among those that it does not vote for.
     pub async fn choose(
         &self,
-        choices: &[(Block, Leaves)],
+        choices: &[(Block, LeafSet)],
         receipts: &[(ExchangeId, Timestamp)],
     ) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for (exchange, seen) in receipts {
             if self.receipt(exchange)?.is_none() {
                 put_receipt(&mut ops, exchange, &Receipt { seen: *seen, signed: None });
@@ -496,29 +501,29 @@ impl Store {
     }
 
     /// The votes that are stored for an entry: those of certificates, or those that vouch for the log.
-    pub fn certificate(&self, block: &Block) -> Result<Vec<Counted>, Error> {
+    pub fn certificate(&self, block: &Block) -> Result<Vec<CountedVote>, Error> {
         let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
         votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
     }
 
     /// The certificate of the highest round that is stored for an exchange, whatever log it belongs to.
-    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<Held>, Error> {
+    pub fn held(&self, exchange: &ExchangeId) -> Result<Option<CertificateLocation>, Error> {
         let mut held = self.database.prefix(HELD, exchange.as_bytes(), Order::Descending)?;
         let Some((key, value)) = held.next().transpose()? else { return Ok(None) };
         let round = key.get(32..).and_then(parse_round).ok_or_else(|| damaged("a certificate's key"))?;
         let mut reader = Reader::new(&value);
-        reader.array_of("a certificate's place", 3, "3")?;
+        reader.array_of("a certificate's position", 3, "3")?;
         let sequence = reader.uint()?;
         let entry = Digest::new(reader.bytes32("the entry's name")?);
         let place = crate::ledger::read_place(&mut reader)?;
         reader.finish()?;
-        Ok(Some(Held { round, sequence, entry, place }))
+        Ok(Some(CertificateLocation { round, sequence, entry, place }))
     }
 
     /// What was stated for an exchange and round.
-    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<Stated>, Error> {
+    pub fn stated(&self, exchange: &ExchangeId, round: Round) -> Result<Option<StoredStatement>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
-        bytes.map(|bytes| Stated::parse(&bytes)).transpose()
+        bytes.map(|bytes| StoredStatement::parse(&bytes)).transpose()
     }
 
     /// Writes, synced and as a whole, what will be stated for an exchange and round, the promise that goes with it, and what opened
@@ -527,15 +532,15 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: Round,
-        stated: Stated,
+        stated: StoredStatement,
         openings: &[Opening],
-    ) -> Result<Stated, Error> {
+    ) -> Result<StoredStatement, Error> {
         let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the counter"))?;
-        let stated = Stated { number, ..stated };
-        let mut ops = Ops::new();
+        let stated = StoredStatement { number, ..stated };
+        let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
-        left::put_openings(&mut ops, openings);
+        truncated_forks::put_openings(&mut ops, openings);
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
         self.writer.write(ops, Durability::Synced).await?;
         Ok(stated)
@@ -555,7 +560,7 @@ impl Store {
 
     /// Writes, synced and as a whole, that this server acknowledges the certificates of these leaves.
     pub async fn acknowledge(&self, leaves: &[Leaf]) -> Result<(), Error> {
-        let (mut ops, mut number) = (Ops::new(), self.number()?);
+        let (mut ops, mut number) = (WriteOps::new(), self.number()?);
         for leaf in leaves {
             number = number.checked_add(1).ok_or_else(|| damaged("the counter"))?;
             let record = Writer::new().array(2).uint(number).bytes(leaf.hash().as_bytes()).finish();
@@ -590,7 +595,7 @@ impl Store {
         &self,
         quorums: &[(ExchangeId, Round, Vec<Cose<Acknowledgement>>)],
     ) -> Result<(), Error> {
-        let mut ops = Ops::new();
+        let mut ops = WriteOps::new();
         for (exchange, round, acknowledgements) in quorums {
             ops.put(ACKNOWLEDGEMENTS, round_key(exchange, *round), write_acknowledgements(acknowledgements));
         }
@@ -599,9 +604,9 @@ impl Store {
     }
 
     /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
-    /// vouched for as far as was said ([`Self::vouch`]).
-    pub async fn put_certificates(&self, tallies: &[(Tally, Leaves)]) -> Result<(), Error> {
-        let mut ops = Ops::new();
+    /// vouched for as far as was said ([`Self::set_checkpoint`]).
+    pub async fn put_certificates(&self, tallies: &[(Tally, LeafSet)]) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
         for (tally, certified) in tallies {
             let (sequence, entry) = (tally.block().sequence, name(tally.block()));
             for (place, leaf) in tally.fresh(certified) {
@@ -616,9 +621,9 @@ impl Store {
             }
         }
         self.put_newest(&mut ops);
-        let vouched = self.put_vouched(&mut ops);
+        let vouched = self.put_checkpoint(&mut ops);
         self.writer.write(ops, Durability::Synced).await?;
-        self.keeps_vouched(vouched);
+        self.checkpoint_stored(vouched);
         Ok(())
     }
 }
@@ -643,7 +648,7 @@ pub(super) fn write_votes(tally: &Tally) -> Vec<u8> {
 }
 
 /// The votes on this block, from what is stored. They were checked before.
-pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<Counted>, Error> {
+pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<CountedVote>, Error> {
     let mut reader = Reader::new(bytes);
     // Of each member at most two.
     let count = reader.array("the votes", 128)?;
@@ -651,8 +656,8 @@ pub(super) fn read_votes(bytes: &[u8], block: &Block) -> Result<Vec<Counted>, Er
     for _ in 0..count {
         reader.array_of("a vote", 2, "2")?;
         let vote = Cose::<Vote>::parse(reader.bytes()?).map_err(|error| Error::Damaged(error.to_string()))?;
-        let leaves = Leaves::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
-        votes.push(Counted { vote, leaves });
+        let leaves = LeafSet::parse(reader.bytes()?, block.leaves.len()).ok_or_else(|| damaged("a vote"))?;
+        votes.push(CountedVote { vote, leaves });
     }
     reader.finish()?;
     Ok(votes)
@@ -662,7 +667,7 @@ fn certificate_key(block: &Block) -> Vec<u8> {
     [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()
 }
 
-fn put_receipt(ops: &mut Ops, exchange: &ExchangeId, receipt: &Receipt) {
+fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &Receipt) {
     let (nro, nrr) = match &receipt.signed {
         Some((nro, nrr)) => (Some(nro.as_slice()), Some(nrr.as_slice())),
         None => (None, None),
@@ -684,7 +689,9 @@ fn round_key(exchange: &ExchangeId, round: Round) -> Vec<u8> {
 
 /// The number of an object that was checked before it was stored.
 pub(crate) fn stored_number(bytes: &[u8]) -> Result<u64, Error> {
-    Numbered::parse(bytes).map(|object| object.number()).map_err(|error| Error::Damaged(error.to_string()))
+    NumberedSignature::parse(bytes)
+        .map(|object| object.number())
+        .map_err(|error| Error::Damaged(error.to_string()))
 }
 
 fn damaged(what: &str) -> Error {

@@ -1,14 +1,14 @@
-//! Exchanges of the ledger, page by page.
+//! Paginated listing of the ledger's exchanges.
 //!
-//! A page looks at so many leaves at most, however few of them are wanted: then it ends early, and says where to go on. The
-//! log only grows, so a cursor, the place behind the last leaf looked at, stays right.
+//! A page scans a bounded number of leaves, however few match the filter; it may then end early and return a cursor.
+//! The cursor is the position after the last scanned leaf, and stays valid because the log is append-only.
 
 use fairpost_api::v1::{ExchangeStage, ExchangeSummary, ListExchangesRequest, ListExchangesResponse};
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::leaf::Leaf;
 use tonic::Status;
 
-use super::{Source, code};
+use super::{AuditSource, code};
 use crate::api::error::{bad_field, internal};
 use crate::ledger::{Block, Exchanges as _};
 use crate::witness::tally::Tally;
@@ -18,7 +18,7 @@ const MOST: u32 = 1000;
 /// The most leaves that one answer looks at.
 const LOOKED_AT: usize = 8192;
 
-pub(super) struct Asked {
+pub(super) struct ListQuery {
     /// Sequence of the entry, and place of the leaf, to go on with.
     from: Option<(u64, u32)>,
     limit: usize,
@@ -28,23 +28,27 @@ pub(super) struct Asked {
     until: Option<u64>,
 }
 
-impl Asked {
+impl ListQuery {
     pub(super) fn parse(request: &ListExchangesRequest) -> Result<Self, Status> {
         let from = match request.cursor.as_slice() {
             [] => None,
             cursor => Some(read_cursor(cursor).ok_or_else(|| {
-                bad_field("cursor", "malformed", "a cursor of an earlier answer expected".to_owned())
+                bad_field(
+                    "cursor",
+                    "malformed",
+                    "invalid cursor: pass the one from the previous response".to_owned(),
+                )
             })?),
         };
         if !(1..=MOST).contains(&request.limit) {
-            let message = format!("1 to {MOST} exchanges may be asked for, not {}", request.limit);
+            let message = format!("the page size must be 1 to {MOST} exchanges, not {}", request.limit);
             return Err(bad_field("limit", "out_of_range", message));
         }
         let verdict = match request.verdict {
             0 => None,
             number => {
                 let verdict = u8::try_from(number).ok().and_then(Verdict::from_code);
-                let message = || format!("a verdict is 1 to 4, or 0 for all, not {number}");
+                let message = || format!("the verdict filter must be 1 to 4, or 0 for all, not {number}");
                 Some(verdict.ok_or_else(|| bad_field("verdict", "out_of_range", message()))?)
             }
         };
@@ -72,7 +76,7 @@ fn write_cursor(sequence: u64, place: u32) -> Vec<u8> {
     [&sequence.to_be_bytes()[..], &place.to_be_bytes()].concat()
 }
 
-pub(super) fn page(source: &Source, asked: &Asked) -> Result<ListExchangesResponse, Status> {
+pub(super) fn page(source: &AuditSource, asked: &ListQuery) -> Result<ListExchangesResponse, Status> {
     let (mut sequence, mut skip) = match asked.from {
         Some((sequence, place)) => (sequence, place),
         None => {
@@ -106,8 +110,8 @@ pub(super) fn page(source: &Source, asked: &Asked) -> Result<ListExchangesRespon
 
 /// The exchange in a line, if it is asked for and this leaf is its last.
 fn summary(
-    source: &Source,
-    asked: &Asked,
+    source: &AuditSource,
+    asked: &ListQuery,
     leaf: &Leaf,
     tally: &Tally,
     place: u32,
@@ -154,7 +158,7 @@ mod tests {
         }
         let asked = |limit, verdict, cursor: &[u8]| {
             let cursor = cursor.to_vec();
-            Asked::parse(&ListExchangesRequest { limit, verdict, cursor, ..Default::default() }).is_ok()
+            ListQuery::parse(&ListExchangesRequest { limit, verdict, cursor, ..Default::default() }).is_ok()
         };
         assert!(asked(1, 0, b"") && asked(MOST, 4, &write_cursor(1, 0)));
         assert!(!asked(0, 0, b"") && !asked(MOST + 1, 0, b"") && !asked(1, 5, b"") && !asked(1, 0, b"x"));

@@ -1,17 +1,16 @@
-//! The service for auditors: exchanges, and the evidence log as a whole.
+//! The gRPC service for auditors: individual exchanges, and the whole evidence log.
 //!
 //! # Guarantees
 //!
-//! - Operators alone may call, and no member ([`Gate::operator_alone`]): parties' addresses are personal data, and who is not
-//!   asked to look after a cluster need not know who writes to whom.
-//! - Who takes the log, or looks at addresses, stands in this node's log.
-//! - A call costs a bounded amount: an answer looks at so many leaves at most, a stream reads only as fast as its caller
-//!   takes it, and only so many of each operator are under way at once ([`Places`]). All of it is read on threads for long
-//!   work.
+//! - Only operators may call it, not members ([`Authenticator::operator_alone`]): the parties' addresses are personal
+//!   data.
+//! - Every export of the log and every look-up of addresses is logged by this server.
+//! - The cost of a call is bounded: a response scans a limited number of leaves, a stream reads only as fast as its
+//!   client, and each operator has a concurrency limit ([`Places`]). All reads run on background threads.
 
 pub(super) mod export;
 mod list;
-pub(super) mod past;
+pub(super) mod past_epochs;
 mod show;
 
 use std::sync::Arc;
@@ -32,14 +31,14 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
-use super::auth::Gate;
-use super::engines::{Engines, named_epoch};
+use super::auth::Authenticator;
+use super::epoch_engines::{Engines, named_epoch};
 use super::error::{self, Answer};
 use crate::history;
-use crate::host::turns::off_thread;
+use crate::host::fair_semaphore::off_thread;
 use crate::members::wire;
 use crate::store::Ledger;
-use crate::witness::{self, copies};
+use crate::witness::{self, token_replication};
 
 /// How many calls of one operator may be under way, and of all together.
 const CALLS: (usize, usize) = (8, 16);
@@ -51,16 +50,16 @@ const CHECKING: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct Source {
+pub struct AuditSource {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
     pub witness: witness::Handle,
-    pub copies: copies::Handle,
+    pub copies: token_replication::Handle,
 }
 
 pub struct AuditService {
-    gate: Gate,
+    gate: Authenticator,
     engines: Engines,
     history: history::Handle,
     calls: Arc<Places<KeyId>>,
@@ -70,7 +69,7 @@ pub struct AuditService {
 
 impl AuditService {
     pub fn new(
-        gate: Gate,
+        gate: Authenticator,
         engines: Engines,
         history: history::Handle,
         halted: watch::Receiver<bool>,
@@ -85,7 +84,7 @@ impl AuditService {
         places: &Arc<Places<KeyId>>,
     ) -> Result<(KeyId, Place<KeyId>), Status> {
         let operator = self.gate.operator_alone(request)?;
-        let full = || error::overloaded("too many calls of auditors are under way", RETRY);
+        let full = || error::overloaded("too many concurrent audit requests", RETRY);
         Ok((operator, places.take(operator).ok_or_else(full)?))
     }
 }
@@ -97,7 +96,7 @@ impl Audit for AuditService {
         let GetExchangeRequest { exchange, addresses } = request.into_inner();
         let exchange = wire::exchange(&exchange)?;
         if addresses {
-            info!(%operator, %exchange, "an operator looks at the addresses of an exchange");
+            info!(%operator, %exchange, "an operator viewed the mail addresses of an exchange");
         }
         let (engines, history) = (self.engines.clone(), self.history.clone());
         let reading = off_thread(place, move || search(&engines, &history, &exchange, addresses));
@@ -107,7 +106,7 @@ impl Audit for AuditService {
     async fn list_exchanges(&self, request: Request<ListExchangesRequest>) -> Answer<ListExchangesResponse> {
         let (_, place) = self.enter(&request, &self.calls)?;
         let source = self.engines.of(&request)?.audit.clone();
-        let asked = list::Asked::parse(&request.into_inner())?;
+        let asked = list::ListQuery::parse(&request.into_inner())?;
         let reading = off_thread(place, move || list::page(&source, &asked));
         reading.await.map_err(error::internal)?.map(Response::new)
     }
@@ -120,13 +119,14 @@ impl Audit for AuditService {
     ) -> Answer<Self::ExportEvidenceStream> {
         let (operator, place) = self.enter(&request, &self.exports)?;
         let (epoch, asked) = (named_epoch(request.metadata().as_ref())?, *request.get_ref());
-        info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator exports the evidence log");
+        info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator is exporting the \
+            evidence log");
         let is_past = |epoch: &u32| {
-            past::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
+            past_epochs::PastExport::is_available(&self.history, *epoch) || self.engines.get(*epoch).is_none()
         };
         if let Some(epoch) = epoch.filter(is_past) {
             let history = self.history.clone();
-            let export = spawn_blocking(move || past::PastExport::begin(history, epoch, &asked)).await;
+            let export = spawn_blocking(move || past_epochs::PastExport::begin(history, epoch, &asked)).await;
             let pieces = export::stream(export.map_err(error::internal)??, place, self.halted.clone());
             return Ok(Response::new(match self.engines.newest() {
                 Some(engine) => export::paced(pieces, engine.contact.ledger.pace()),
@@ -137,7 +137,7 @@ impl Audit for AuditService {
         let (source, halted) = (engine.audit.clone(), engine.member.halted.clone());
         // Under load thousands of tokens wait, and a backup should have them. What can't be kept now is in the next one.
         if let Ok(Err(problem)) = timeout(CHECKING, source.copies.check_all()).await {
-            warn!(%problem, "tokens of other members are not kept before an export");
+            warn!(%problem, "failed to store the tokens received from other members before an export");
         }
         let begin = spawn_blocking(move || export::Export::begin(source, &asked));
         let export = begin.await.map_err(error::internal)??;
@@ -154,7 +154,7 @@ fn search(
 ) -> Result<ExchangeDetails, Status> {
     let running = engines.all();
     let mut found = Vec::new();
-    found.extend(past::details(history, exchange, addresses)?);
+    found.extend(past_epochs::details(history, exchange, addresses)?);
     // An engine also knows of rounds without a verdict, so it wins a tie.
     for engine in running.iter().rev() {
         found.push(show::details(&engine.audit, exchange, addresses)?);
@@ -167,7 +167,7 @@ fn search(
 
 /// The ledger is not the one any more that an answer began with.
 fn replaced() -> Status {
-    error::unavailable("this node's ledger was replaced meanwhile: begin anew")
+    error::unavailable("a snapshot replaced this server's ledger during the request: start again")
 }
 
 const fn code(verdict: Verdict) -> u32 {

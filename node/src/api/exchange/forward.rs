@@ -1,7 +1,7 @@
-//! Forwarding a party's request to members that may have the exchange.
+//! Forwards a party's request to members that may have the exchange.
 //!
-//! A forwarded request is not forwarded again. Version 0.1.0-2 passes requests from one epoch to the next instead:
-//! those go on in the same direction, so that none goes round in a circle.
+//! A forwarded request is not forwarded again. Version 0.1.0-2 instead passes requests from one epoch to the next;
+//! those continue in the same direction, which prevents loops.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
 
-use crate::api::engines::Serving;
+use crate::api::epoch_engines::ActiveEngine;
 use crate::api::error;
 use crate::history::{self, Peer};
 
@@ -27,12 +27,12 @@ pub(super) type Client = ExchangeClient<Channel>;
 
 /// Whose the exchange is, seen from an engine.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum EpochDirection {
     Earlier,
     Later,
 }
 
-pub(super) struct Forwarding {
+pub(super) struct Forwarder {
     /// In the order in which they are asked.
     peers: Vec<Peer>,
     from: u32,
@@ -40,12 +40,12 @@ pub(super) struct Forwarding {
     otherwise: Status,
 }
 
-impl Forwarding {
+impl Forwarder {
     pub(super) fn new(
         history: &history::Handle,
         request: &Request<PartyRequest>,
-        engine: &Serving,
-        direction: Direction,
+        engine: &ActiveEngine,
+        direction: EpochDirection,
     ) -> Result<Self, Status> {
         let (from, metadata) = (engine.epoch(), request.metadata());
         if metadata.contains_key(FORWARDED) {
@@ -54,10 +54,12 @@ impl Forwarding {
         let sender = metadata.get(FROM_EPOCH).and_then(|epoch| epoch.to_str().ok()?.parse::<u32>().ok());
         let mut peers = history.peers();
         peers.retain(|peer| match (direction, sender) {
-            (Direction::Later, _) => peer.is_current && peer.epoch > from.max(sender.unwrap_or_default()),
-            (Direction::Earlier, Some(sender)) => peer.epoch < from.min(sender),
+            (EpochDirection::Later, _) => {
+                peer.is_current && peer.epoch > from.max(sender.unwrap_or_default())
+            }
+            (EpochDirection::Earlier, Some(sender)) => peer.epoch < from.min(sender),
             // Former members that don't answer are most likely switched off.
-            (Direction::Earlier, None) => {
+            (EpochDirection::Earlier, None) => {
                 peer.is_current || peer.holdings.is_some() || peer.epoch + 1 == from
             }
         });
@@ -68,7 +70,8 @@ impl Forwarding {
                 held.filter(|it| !matches!(it.state(), HoldingState::Missing | HoldingState::Fetching));
             std::cmp::Reverse((peer.holdings.is_some(), held.count()))
         });
-        let otherwise = error::unavailable("the epoch that decides this exchange has not begun here yet");
+        let otherwise =
+            error::unavailable("the epoch that decides this exchange has not begun on this server yet");
         Ok(Self { peers, from, otherwise })
     }
 
@@ -98,7 +101,7 @@ impl Forwarding {
             match call(client.max_decoding_message_size(limits::PARTY_REQUEST), forwarded).await {
                 Err(status) if status.code() == Code::ResourceExhausted => overloaded = Some(status),
                 Err(status) if lacks_it(&status) => {
-                    debug!(%status, "a member has no answer to a forwarded request")
+                    debug!(%status, "a member could not answer a forwarded request")
                 }
                 answer => return answer,
             }

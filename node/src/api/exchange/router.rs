@@ -1,4 +1,4 @@
-//! Finding who answers a party's request, so that clients need not know of epochs.
+//! Routes a party's request, so that clients need not know about epochs.
 //!
 //! # Specification
 //!
@@ -6,14 +6,14 @@
 //! |---|---|
 //! | belongs to the newest epoch that runs here | that engine |
 //! | has its verdict in this member's history | the history |
-//! | is left to that engine by the [closings](crate::epochs::closing) of the epoch before | that engine |
+//! | passed to that engine by [state transfer](crate::epochs::state_transfer) from the previous epoch | that engine |
 //! | belongs to an earlier epoch that still runs here | that engine |
-//! | is of any other epoch | another member (`forward`) |
+//! | belongs to any other epoch | another member (`forward`) |
 //!
 //! # Guarantees
 //!
-//! Only a member that holds every past epoch says that an exchange has no verdict and gets none (e2e test
-//! `lost_history_is_reported_and_restored`).
+//! Only a member with a copy of every past epoch reports that an exchange has no verdict and will never get one (e2e
+//! test `lost_history_is_reported_and_restored`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +30,10 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::forward::{Direction, Forwarding};
-use super::{dropped_by_policy, patience, state};
+use super::forward::{EpochDirection, Forwarder};
+use super::{dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
-use crate::api::engines::{Engines, Serving, not_begun};
+use crate::api::epoch_engines::{ActiveEngine, Engines, not_begun};
 use crate::api::error::{self, Answer};
 use crate::contact;
 use crate::history;
@@ -52,9 +52,9 @@ pub struct ExchangeRouter {
 }
 
 enum Route {
-    Engine(Arc<Serving>),
+    Engine(Arc<ActiveEngine>),
     History(Box<VerdictRecord>),
-    Forward(Forwarding),
+    Forward(Forwarder),
 }
 
 /// Answers a unary call by its route; `$stored` makes the answer from the history.
@@ -64,7 +64,7 @@ macro_rules! routed {
             Route::Engine(engine) => engine.exchange.$call($request).await,
             Route::History(record) => Ok(Response::new($stored(*record))),
             Route::Forward(forwarding) => {
-                let limit = patience(&$request, $router.limit);
+                let limit = request_timeout(&$request, $router.limit);
                 let call = async |mut client: super::forward::Client, request| client.$call(request).await;
                 Box::pin(forwarding.ask($request.into_inner(), limit, false, call)).await
             }
@@ -94,12 +94,12 @@ impl ExchangeRouter {
             match oldest.contact.ledger.tenure().owner_of(nro) {
                 Owner::This => return Ok(Route::Engine(oldest)),
                 Owner::Next if owner == Owner::Next => {
-                    return Forwarding::new(&self.history, request, &oldest, Direction::Later)
+                    return Forwarder::new(&self.history, request, &oldest, EpochDirection::Later)
                         .map(Route::Forward);
                 }
                 Owner::Next => {
                     return Err(error::unavailable(
-                        "this exchange is being handed to the next epoch: ask again",
+                        "a reconfiguration is moving this exchange to the new members: retry",
                     ));
                 }
                 Owner::Before => {}
@@ -113,13 +113,13 @@ impl ExchangeRouter {
             };
             (oldest, is_consulted) = (before, false);
         }
-        let forwarding = Forwarding::new(&self.history, request, &oldest, Direction::Earlier)?;
+        let forwarding = Forwarder::new(&self.history, request, &oldest, EpochDirection::Earlier)?;
         let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }
 
     /// Has this engine ask the epoch before about the exchange, if it has to. Returns whether it did.
-    async fn consult(&self, engine: &Serving, method: Method, request: &Request<PartyRequest>) -> bool {
+    async fn consult(&self, engine: &ActiveEngine, method: Method, request: &Request<PartyRequest>) -> bool {
         let tenure = engine.contact.ledger.tenure();
         let has_begun = engine.member.hand_over.begins().is_some_and(|begins| begins < clock::now());
         if !has_begun || tenure.ownership_of(&request.get_ref().nro) != Some(Ownership::Unknown) {
@@ -140,12 +140,12 @@ impl ExchangeRouter {
             // The deadline may pass before the old members answer.
             let _ = engine.contact.check_time(&admitted, &receipt).await;
         }
-        let _ = timeout(patience(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
+        let _ = timeout(request_timeout(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
         true
     }
 
     /// Whether this member has all that earlier epochs decided, and nobody can decide the exchange any more.
-    fn is_abandoned(&self, oldest: &Serving, exchange: &ExchangeId, created: Timestamp) -> bool {
+    fn is_abandoned(&self, oldest: &ActiveEngine, exchange: &ExchangeId, created: Timestamp) -> bool {
         oldest.member.hand_over.can_never_take_over(exchange, created)
             && self.history.missing_epochs(oldest.epoch()).is_empty()
     }
@@ -153,11 +153,11 @@ impl ExchangeRouter {
     fn not_here(&self, before: u32) -> Status {
         let missing: Vec<String> = self.history.missing_epochs(before).iter().map(u32::to_string).collect();
         error::unavailable(if missing.is_empty() {
-            "no member that answers can decide or prove this exchange yet: ask again".to_owned()
+            "no reachable member can decide or prove this exchange yet: retry".to_owned()
         } else {
             let missing = missing.join(", ");
             format!(
-                "this server lacks the history of epoch {missing}, and no member that answers has this exchange"
+                "this server lacks the history of epoch {missing}, and no reachable member has this exchange"
             )
         })
     }
@@ -225,17 +225,17 @@ impl Service for ExchangeRouter {
     async fn confirm_posting(&self, request: Request<PartyRequest>) -> Answer<PostingParts> {
         let current = self.engines.get(self.history.trust().view().epoch());
         let current =
-            current.ok_or_else(|| error::unavailable("this server is no member of the newest epoch"))?;
+            current.ok_or_else(|| error::unavailable("this server is not a member of the newest epoch"))?;
         current.exchange.confirm_posting(request).await
     }
 
     async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
-        let owns = |engine: &Arc<Serving>| {
+        let owns = |engine: &Arc<ActiveEngine>| {
             engine.contact.ledger.tenure().owner_of(&request.get_ref().nro) == Owner::This
         };
         let engine = self.engines.all().into_iter().find(owns);
-        let engine =
-            engine.ok_or_else(|| error::unavailable("the epoch of this exchange does not run here"))?;
+        let engine = engine
+            .ok_or_else(|| error::unavailable("the epoch of this exchange is not running on this server"))?;
         engine.exchange.get_share(request).await
     }
 }

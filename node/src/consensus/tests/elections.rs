@@ -1,4 +1,4 @@
-//! When elections are called, and when not.
+//! When elections start, and when they do not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use tokio::time::timeout;
 
 use super::cluster::Cluster;
-use super::double::{Hub, Server, WAIT, fixed_clock, members, works};
+use super::mocks::{Hub, Server, WAIT, fixed_clock, members, works};
 use crate::consensus::guard::tests::stamped;
 use crate::consensus::log_store::Clock;
 use crate::consensus::types::LogId;
@@ -95,7 +95,7 @@ async fn a_member_whose_clock_is_behind_names_itself() {
     // With nothing to say but heartbeats, and with an entry that the late one does not take.
     let names_itself = || {
         let said = servers[&4].handle.clock_problem();
-        said.is_some_and(|said| said.starts_with("this node's clock is wrong"))
+        said.is_some_and(|said| said.starts_with("this server's clock is wrong"))
     };
     until("that it names itself", names_itself).await;
     let place = LogId::new(CommittedLeaderId::new(before, leader), 0);

@@ -1,8 +1,8 @@
-//! Past epochs: whether they have handed over, and how many of the current members hold them.
+//! Past epochs: whether their handover is complete, and how many current members have a copy.
 //!
 //! # Guarantees
 //!
-//! The cluster is fine only when no machine outside the newest view is needed any more (test
+//! The cluster is fine only when no machine outside the newest view is still needed (test
 //! `fine_requires_hand_over_and_enough_holders`).
 
 use fairpost_api::v1::{Holding, HoldingState, NodeStatus};
@@ -12,7 +12,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::view::{Member, View};
 use serde::Serialize;
 
-use super::alarms::Found;
+use super::alarms::Finding;
 use super::{Kind, Members, Probe, Report, State, acknowledged};
 use crate::history::holders;
 
@@ -40,12 +40,12 @@ pub struct EpochHistory {
     pub verdicts: u64,
     /// Whether no member that answers has all of it, or knows where to get it.
     pub is_lost: bool,
-    pub fetching: Vec<Fetching>,
+    pub fetching: Vec<FetchProgress>,
 }
 
 /// A member that is fetching an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Fetching {
+pub struct FetchProgress {
     pub member: String,
     pub verdicts: u64,
     pub expected_verdicts: u64,
@@ -120,7 +120,7 @@ impl<'a> Answers<'a> {
             holds.map(|(name, _)| *name).chain(older.map(|(member, _)| &member.name)).cloned().collect();
         holders.sort();
         let fetching = names.iter().zip(&holdings).filter(|(_, holding)| holding.expected_verdicts > 0);
-        let fetching = fetching.map(|(name, holding)| Fetching {
+        let fetching = fetching.map(|(name, holding)| FetchProgress {
             member: (*name).clone(),
             verdicts: holding.verdicts,
             expected_verdicts: holding.expected_verdicts,
@@ -191,14 +191,14 @@ impl<'a> Answers<'a> {
         })
     }
 
-    fn alarm(&self, history: &EpochHistory) -> Option<Found> {
+    fn alarm(&self, history: &EpochHistory) -> Option<Finding> {
         let (epoch, held, needed) = (history.epoch, history.holders.len(), self.view.quorum().q());
         let late = if epoch + 1 == self.view.epoch() { self.not_taken_over() } else { Vec::new() };
         let text = if history.is_lost {
             let what = if self.is_any(epoch, HoldingState::Partial) { "the end of " } else { "" };
             let text = format!(
-                "no member holds {what}epoch {epoch}, so its mails can't be opened or proved: start a machine that has \
-                 it, or run `fairpostctl backup restore` on one member"
+                "no member has a copy of {what}epoch {epoch}, so its mails can't be opened or proved: start a machine \
+                 that has it, or run `fairpostctl backup restore` on one member"
             );
             return Some((Kind::HistoryLost, None, text));
         } else if !late.is_empty() {
@@ -208,7 +208,8 @@ impl<'a> Answers<'a> {
             )
         } else if held < needed {
             format!(
-                "{held} members hold epoch {epoch}, and {needed} have to: keep the machines of former members running"
+                "{held} members have a copy of epoch {epoch}, but {needed} are required: keep the machines of former \
+                 members running"
             )
         } else {
             return None;

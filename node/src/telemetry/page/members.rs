@@ -1,8 +1,8 @@
-//! The table of the members. On a narrow screen its rows become cards, which the style makes of the same table.
+//! The table of members. On a narrow screen the style sheet turns its rows into cards.
 
 use std::fmt::{self, Display, Formatter};
 
-use super::html::{Day, Number, Text};
+use super::html::{Day, EscapedText, Number};
 use super::{Icon, Look};
 use crate::telemetry::assess::{Node, Report, Share, clean};
 
@@ -31,7 +31,8 @@ impl Display for Table<'_> {
         f.write_str(
             "<section aria-labelledby=\"members\"><h2 id=\"members\">Members</h2>\n\
              <div class=\"scroll\" role=\"region\" aria-labelledby=\"members\" tabindex=\"0\">\
-             <table role=\"table\"><caption>Each member in its own words; lag in entries, clocks as against this node&#39;s</caption>\n\
+             <table role=\"table\"><caption>As reported by each member; lag in entries, clock offset relative to this \
+             server&#39;s</caption>\n\
              <thead role=\"rowgroup\"><tr role=\"row\"><th scope=\"col\" role=\"columnheader\">Member</th>",
         )?;
         for (name, number) in HEAD {
@@ -53,10 +54,10 @@ impl Table<'_> {
             f,
             "<tr role=\"row\" class=\"{}\"><th scope=\"row\" role=\"rowheader\"><b>{}</b>",
             look.class(),
-            Text(&node.name)
+            EscapedText(&node.name)
         )?;
         if node.name == self.own {
-            f.write_str(" <span class=\"tag\">this node</span>")?;
+            f.write_str(" <span class=\"tag\">this server</span>")?;
         }
         if self.report.leader.as_ref() == Some(&node.name) {
             f.write_str(" <span class=\"tag\">leader</span>")?;
@@ -67,18 +68,18 @@ impl Table<'_> {
         cell(f, "State", "state", |f| {
             write!(f, "<span class=\"{}\">{}{state}</span>", look.class(), Icon(look))?;
             if let Some(because) = because {
-                write!(f, "<small>{}</small>", Text(&clean(because, REASON)))?;
+                write!(f, "<small>{}</small>", EscapedText(&clean(because, REASON)))?;
             }
             let by = self.blamers(&node.name);
             if !by.is_empty() {
-                write!(f, "<small class=\"bad\">blamed by {}</small>", Text(&by.join(", ")))?;
+                write!(f, "<small class=\"bad\">blamed by {}</small>", EscapedText(&by.join(", ")))?;
             }
             Ok(())
         })?;
-        let text = |value: &Option<String>| value.as_ref().map(|value| Text(value).to_string());
+        let text = |value: &Option<String>| value.as_ref().map(|value| EscapedText(value).to_string());
         let number = |value: Option<u64>| value.map(|value| Number(value).to_string());
         let clock = if node.name == self.own {
-            node.clock_offset_seconds.map(|_| "the measure".to_owned())
+            node.clock_offset_seconds.map(|_| "reference".to_owned())
         } else {
             node.clock_offset_seconds.map(|offset| format!("{offset:+.3} s"))
         };

@@ -1,12 +1,12 @@
-//! The page's parts, but for the table of the members.
+//! The sections of the status page, except for the table of members.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use super::html::{Day, Lasting, Number, Text};
+use super::html::{Day, EscapedText, HumanDuration, Number};
 use super::{Document, Icon};
 use crate::telemetry::assess::{self, Alarm, Report, State};
-use crate::telemetry::verdicts::{KINDS, Recent};
+use crate::telemetry::verdicts::{KINDS, RecentVerdicts};
 
 pub(super) struct Epoch<'a>(pub(super) Option<&'a Report>);
 
@@ -18,8 +18,8 @@ impl Display for Epoch<'_> {
             f,
             ", epoch {}, cluster <code title=\"{}\">{}…</code>",
             report.epoch,
-            Text(&report.cluster),
-            Text(short)
+            EscapedText(&report.cluster),
+            EscapedText(short)
         )
     }
 }
@@ -38,24 +38,29 @@ impl Display for Summary<'_> {
              <span>{state}</span></h2>\n<p>{}</p></div>",
             look.class(),
             Icon(look),
-            Text(&reason(page))
+            EscapedText(&reason(page))
         )?;
         let Some(report) = page.report else { return f.write_str("</section>\n") };
         write!(f, "{}", Seats(report))?;
         let quorum = &report.quorum;
         f.write_str("<dl class=\"figures\">")?;
-        figure(f, "Quorum", &format!("{} of {}", quorum.quorum, quorum.members), "signatures for a verdict")?;
+        figure(
+            f,
+            "Quorum",
+            &format!("{} of {}", quorum.quorum, quorum.members),
+            "signatures needed for a verdict",
+        )?;
         figure(f, "Margin", &quorum.margin.max(0).to_string(), &quorum.margin_in_words())?;
-        figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders what is to be decided")?;
+        figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
         let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
-        figure(f, "Undecided", &Number(waiting).to_string(), "verdicts that wait for signatures")?;
+        figure(f, "Undecided", &Number(waiting).to_string(), "verdicts waiting for signatures")?;
         let oldest = report.oldest_uncertified_seconds.map(|seconds| {
             let seconds = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
-            Lasting(seconds).to_string()
+            HumanDuration(seconds).to_string()
         });
         let (oldest, note) = match &oldest {
-            Some(oldest) => (oldest.as_str(), "waits the longest of them"),
-            None => ("none", "nothing waits"),
+            Some(oldest) => (oldest.as_str(), "longest wait for signatures"),
+            None => ("none", "nothing is waiting"),
         };
         figure(f, "Oldest open", oldest, note)?;
         f.write_str("</dl></section>\n")
@@ -63,30 +68,32 @@ impl Display for Summary<'_> {
 }
 
 fn figure(f: &mut Formatter<'_>, name: &str, value: &str, note: &str) -> fmt::Result {
-    let (value, note) = (Text(value), Text(note));
+    let (value, note) = (EscapedText(value), EscapedText(note));
     write!(f, "<div><dt>{name}</dt><dd><b>{value}</b> <span>{note}</span></dd></div>")
 }
 
 /// The state in a sentence.
 fn reason(page: &Document<'_>) -> String {
     let Some(report) = page.report else {
-        let because = page.not_ready.unwrap_or("it is about to take part in its cluster");
-        return format!("This node is not ready: {because}.");
+        let because = page.not_ready.unwrap_or("it is about to join its cluster");
+        return format!("This server is not ready: {because}.");
     };
     match (report.state, report.leader.is_some(), report.alarms.len()) {
-        (State::Fine, ..) => "Every member is ready, and nothing alarms.".into(),
+        (State::Fine, ..) => "Every member is ready, and there are no alarms.".into(),
         (State::Degraded, ..) if report.is_acknowledged() => {
-            "Verdicts are reached, and all that is wrong is acknowledged.".into()
+            "The cluster is deciding verdicts, and all alarms are acknowledged.".into()
         }
-        (State::Degraded, _, 1) => "Verdicts are reached, and one thing needs a look.".into(),
-        (State::Degraded, _, alarms) => format!("Verdicts are reached, and {alarms} things need a look."),
+        (State::Degraded, _, 1) => "The cluster is deciding verdicts, but one alarm needs attention.".into(),
+        (State::Degraded, _, alarms) => {
+            format!("The cluster is deciding verdicts, but {alarms} alarms need attention.")
+        }
         (State::NoQuorum, ..) if report.quorum.margin < 0 => format!(
-            "No verdict can be reached now: {} of {} members can sign, and it takes {}.",
+            "No verdict can be reached now: {} of {} members can sign, but {} are required.",
             report.quorum.usable, report.quorum.members, report.quorum.quorum
         ),
         (State::NoQuorum, false, _) => "No verdict can be reached now: no leader is known.".into(),
         (State::NoQuorum, ..) => "No verdict can be reached now.".into(),
-        (State::Unreached, ..) => "No member answers this node.".into(),
+        (State::Unreached, ..) => "No member answers this server.".into(),
     }
 }
 
@@ -102,12 +109,12 @@ impl Display for Seats<'_> {
                 (true, false) => "follows",
                 (false, _) => "gone",
             };
-            write!(f, "<li class=\"{class}\">{}</li>", Text(&node.name))?;
+            write!(f, "<li class=\"{class}\">{}</li>", EscapedText(&node.name))?;
         }
         let assess::Members { members, usable, quorum, .. } = self.0.quorum;
-        write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict takes {quorum}.</p>")?;
+        write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict requires {quorum}.</p>")?;
         if self.0.quorum.faults == 0 {
-            f.write_str("<p class=\"note\">Crash-tolerant only: no compromised node is tolerated.</p>")?;
+            f.write_str("<p class=\"note\">Crash-tolerant only: no compromised server is tolerated.</p>")?;
         }
         Ok(())
     }
@@ -127,7 +134,7 @@ impl Display for Alarms<'_> {
             "<section class=\"alarms\" aria-labelledby=\"alarms\"><h2 id=\"alarms\">Alarms</h2>\n<ul>",
         )?;
         for alarm in self.0.iter().take(ALARMS) {
-            write!(f, "<li>{}", Text(&alarm.text))?;
+            write!(f, "<li>{}", EscapedText(&alarm.text))?;
             if let Some(until) = &alarm.acknowledged_until {
                 write!(f, "<small>acknowledged until {}</small>", Day(until))?;
             }
@@ -147,8 +154,9 @@ impl Display for Verdicts<'_> {
         let (Some(recent), Some(size)) = (self.0.recent, self.0.log_size) else { return Ok(()) };
         f.write_str(
             "<section aria-labelledby=\"verdicts\"><h2 id=\"verdicts\">Verdicts</h2>\n<table class=\"small\">\
-             <caption>As they came into this node&#39;s evidence log</caption>\n<thead><tr><th scope=\"col\">Kind</th>\
-             <th scope=\"col\" class=\"number\">Last hour</th><th scope=\"col\" class=\"number\">Since its start</th></tr></thead>\n\
+             <caption>As recorded in this server&#39;s evidence log</caption>\n<thead><tr><th scope=\"col\">Kind</th>\
+             <th scope=\"col\" class=\"number\">Last hour</th><th scope=\"col\" class=\"number\">Since \
+             start</th></tr></thead>\n\
              <tbody>",
         )?;
         for (place, (_, name)) in KINDS.iter().enumerate() {
@@ -163,7 +171,7 @@ impl Display for Verdicts<'_> {
         }
         writeln!(
             f,
-            "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in all.</p></section>",
+            "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in total.</p></section>",
             Curve(recent),
             Number(size)
         )
@@ -171,7 +179,7 @@ impl Display for Verdicts<'_> {
 }
 
 /// The last hour, a bar for each minute.
-struct Curve<'a>(&'a Recent);
+struct Curve<'a>(&'a RecentVerdicts);
 
 impl Display for Curve<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -205,16 +213,17 @@ impl Display for Node<'_> {
         let ready = if page.not_ready.is_none() { "ready" } else { "not ready" };
         write!(
             f,
-            "<section aria-labelledby=\"node\"><h2 id=\"node\">This node</h2>\n<p>{} is {ready}. It has been running for {}.</p>\n\
+            "<section aria-labelledby=\"node\"><h2 id=\"node\">This server</h2>\n<p>{} is {ready}. It has been \
+             running for {}.</p>\n\
              <ul class=\"checks\">",
-            Text(page.node),
-            Lasting(page.uptime)
+            EscapedText(page.node),
+            HumanDuration(page.uptime)
         )?;
         for check in page.checks {
             let (class, word) = if check.ready { ("good", "ok") } else { ("warning", "not ok") };
             write!(f, "<li><b>{}</b> <span class=\"{class}\">{word}</span>", check.name)?;
             if let Some(because) = &check.because {
-                write!(f, "<small>{}</small>", Text(because))?;
+                write!(f, "<small>{}</small>", EscapedText(because))?;
             }
             f.write_str("</li>\n")?;
         }
@@ -223,16 +232,18 @@ impl Display for Node<'_> {
 }
 
 /// When the page was made, and where else to look.
-pub(super) struct Foot<'a>(pub(super) &'a Document<'a>);
+pub(super) struct Footer<'a>(pub(super) &'a Document<'a>);
 
-impl Display for Foot<'_> {
+impl Display for Footer<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let made = self.0.made.to_string();
         let shown = made.get(..19).unwrap_or(&made).replace('T', " ");
         writeln!(
             f,
-            "<footer><p>Made at <time id=\"made\" datetime=\"{made}\">{shown} UTC</time> by fairpostd {}. It changes nothing, and \
-             asks the members only while somebody looks.</p>\n<nav aria-label=\"For programs\"><a href=\"/v1/status\">JSON</a> \
+            "<footer><p>Generated at <time id=\"made\" datetime=\"{made}\">{shown} UTC</time> by fairpostd {}. This \
+             page is read-only, and \
+             polls the members only while it is open.</p>\n<nav aria-label=\"For programs\"><a \
+             href=\"/v1/status\">JSON</a> \
              <a href=\"/metrics\">metrics</a> <a href=\"/readyz?verbose\">readiness</a></nav></footer>",
             env!("CARGO_PKG_VERSION")
         )

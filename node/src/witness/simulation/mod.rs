@@ -1,18 +1,19 @@
-//! Four members' engines in one thread, and an order of events that a seed decides: the engine that ships, with nothing around it but memory.
+//! Deterministic simulation: four members' production engines in one thread, in memory, with a seeded order of events.
 //!
-//! A run has crashes between any two steps, messages that are lost, late and doubled, clocks that are wrong, a member that signs whatever is of use to somebody, and
-//! a leader that shows two logs. After each run [`Run::check`] looks at all that honest members have signed:
+//! A run includes crashes between any two steps; lost, delayed and duplicated messages; wrong clocks; a Byzantine
+//! member that signs anything useful to anybody; and a leader that forks the log. After each run, [`Run::check`]
+//! examines everything that honest members have signed:
 //!
 //! 1. no exchange has certificates for two leaves of one round;
 //! 2. no exchange has `q` shares for two verdicts;
-//! 3. no honest member gave a share that no certificate called for;
-//! 4. no two signatures of an honest member contradict each other, as far as anybody holds both;
-//! 5. where there is one log, every exchange in it has its token in the end.
+//! 3. no honest member gave a share without a certificate;
+//! 4. no two signatures of an honest member contradict each other, as far as anybody has both;
+//! 5. without a fork, every exchange in the log eventually has its token.
 //!
 //! | variable | meaning |
 //! |---|---|
-//! | `FAIRPOST_SIMULATION_SECONDS` | how long each kind of run goes on; 2 |
-//! | `FAIRPOST_SIMULATION_SEED` | the first seed; 1. A failure names the seed of its run |
+//! | `FAIRPOST_SIMULATION_SECONDS` | duration of each kind of run; default 2 |
+//! | `FAIRPOST_SIMULATION_SEED` | the first seed; default 1. A failure prints the seed of its run |
 
 mod disk;
 mod members;
@@ -34,8 +35,8 @@ use rand_chacha::ChaCha8Rng;
 
 use self::disk::{Logs, Mutant};
 use self::members::{Honest, Parcel, Post};
-use super::rounds::{self, Collected};
-use crate::messages::Answer;
+use super::rounds::{self, CollectedStatements};
+use crate::messages::StatementReply;
 use crate::testing::{LIFETIME, World, after};
 
 const MEMBERS: usize = 4;
@@ -232,13 +233,13 @@ impl<'s> Run<'s> {
         let Some(last) = self.logs.last(log, &exchange) else { return };
         let next = last.next().unwrap();
         let world = Arc::clone(&self.stage.world);
-        let (mut collected, clock) = (Collected::default(), self.clock);
+        let (mut collected, clock) = (CollectedStatements::default(), self.clock);
         for member in asked {
             let answer = if self.lies(*member) {
                 let receipt = self.random.gen_bool(0.5).then(|| after(1));
                 let lie =
                     world.statement(*member, (number, next.get()), self.time(), |lie| lie.receipt = receipt);
-                Answer { statement: lie, evidence: Vec::new() }
+                StatementReply { statement: lie, evidence: Vec::new() }
             } else {
                 let crash = self.random.gen_bool(crashes).then(|| self.random.gen_range(0..2));
                 let stated = self.members[*member].state(clock, &exchange, next, crash, &mut self.post);
@@ -246,7 +247,7 @@ impl<'s> Run<'s> {
                 self.post.record_statement(*member, &statement);
                 let collects = asked.iter().find(|other| *other != member && !self.lies(**other));
                 collects.iter().for_each(|other| self.members[**other].note(*member, &statement));
-                Answer { statement, evidence: self.members[*member].evidence(&exchange) }
+                StatementReply { statement, evidence: self.members[*member].evidence(&exchange) }
             };
             collected.add(&world.view, exchange, next, answer).unwrap();
         }

@@ -1,4 +1,4 @@
-//! What kind of alarm it is, whose it is, and which page of the documentation says what to do: by these an alarm is acknowledged.
+//! An alarm's kind, its member, and its runbook. Alarms are acknowledged by kind and member.
 
 use super::{Node, Share};
 
@@ -113,8 +113,8 @@ impl std::fmt::Display for Kind {
     }
 }
 
-/// The kind of what [`super::ailment`] says of a node.
-pub(super) const fn ailing(node: &Node) -> Kind {
+/// The kind of what [`super::node_problem`] says of a node.
+pub(super) const fn of_node_problem(node: &Node) -> Kind {
     match (&node.error, node.share) {
         (Some(_), _) => Kind::NoAnswer,
         (None, Some(Share::Bad)) => Kind::ShareBad,
