@@ -1,0 +1,203 @@
+//! Verifying proofs and writing delivery certificates, offline.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufReader, BufWriter, Read as _, Seek as _};
+use std::path::PathBuf;
+
+use fairpost::certificate::{self, Brand, Certificate, Language, TimeZone};
+use fairpost::pades::{self, Status, TrustedCas};
+use fairpost::saved::{self, Kind};
+use fairpost::secret_file::Destination;
+use fairpost::spool::Spool;
+use fairpost::verify::{self, Opening};
+use fairpost::{PostingProof, Proof, Trust, mail, opening};
+use fairpost_proto::proof::{self, Claim};
+use pyo3::prelude::*;
+
+use crate::error::{Error, Result};
+use crate::job::Cancel;
+use crate::mail::Terms;
+use crate::stream::{self, Cancellable, Source};
+
+/// A proof, and what a certificate embeds with it.
+#[derive(Default)]
+struct Evidence {
+    proof: Vec<u8>,
+    sealed: Option<Vec<u8>>,
+    posting: Option<Vec<u8>>,
+    opening: Option<Vec<u8>>,
+}
+
+impl Evidence {
+    /// Reads a proof, a certificate, or a saved mail with either.
+    fn read(source: Source, cancel: &Cancel) -> Result<Self> {
+        let (mut input, mut head) = (source.open_until(cancel)?, Vec::new());
+        input.by_ref().take(proof::MAX_BYTES as u64 + 1).read_to_end(&mut head)?;
+        let untagged = head.strip_prefix(certificate::SELF_DESCRIBED).unwrap_or(&head);
+        if Kind::of(untagged) == Some(Kind::Proof) {
+            return Ok(Self { proof: untagged.to_vec(), ..Self::default() });
+        }
+        let mut file = Spool::of(head.as_slice().chain(input.take(saved::MAX_MAIL)))?;
+        let mut attached = BTreeSet::new();
+        // Its other errors mean that this is no mail, and it may still be a PDF.
+        if let Err(saved::Error::Io(error)) = saved::pieces(Cancellable(&mut file, cancel), |piece| {
+            attached.extend((Kind::of(&piece.bytes) == Some(Kind::Proof)).then(|| piece.bytes.clone()));
+        }) {
+            return Err(error.into());
+        }
+        if attached.len() > 1 {
+            return Err(Error::invalid("PROOF", format!("expected one proof, found {}", attached.len())));
+        }
+        if let Some(proof) = attached.pop_first() {
+            return Ok(Self { proof, ..Self::default() });
+        }
+        file.rewind()?;
+        let Some((contents, pdf)) = certificate::read_with_pdf(Cancellable(file, cancel))? else {
+            let found = Kind::of(&head).map(|kind| format!(", and this is {kind}")).unwrap_or_default();
+            return Err(Error::invalid(
+                "PROOF",
+                format!("expected a proof or a delivery certificate{found}"),
+            ));
+        };
+        let seal = pades::verify(&pdf, &TrustedCas::default());
+        if seal.status == Status::Broken {
+            let problem = seal.problem.unwrap_or_default();
+            return Err(Error::invalid("PROOF", format!("the certificate's seal is broken: {problem}")));
+        }
+        let certificate::Contents { proof, sealed, posting, opening, .. } = contents;
+        Ok(Self { proof, sealed, posting, opening })
+    }
+}
+
+fn sealed_part(mail: Source, cancel: &Cancel) -> Result<Spool> {
+    let mut part = Spool::new()?;
+    mail::find(mail.open_until(cancel)?, &mut part)?;
+    part.rewind()?;
+    Ok(part)
+}
+
+#[derive(IntoPyObject)]
+pub(crate) struct Report {
+    terms: Terms,
+    verdict: Option<String>,
+    decided: Option<u64>,
+    posted: Option<u64>,
+    content_verified: bool,
+}
+
+pub(crate) fn verify(
+    trust: &Trust,
+    proof: Source,
+    mail: Option<Source>,
+    output: Option<PathBuf>,
+    wants_content: bool,
+    cancel: &Cancel,
+) -> Result<(Report, Option<stream::Spool>)> {
+    let file = output.as_deref().map(Destination::find).transpose()?;
+    let evidence = Evidence::read(proof, cancel)?;
+    let part = match mail {
+        Some(mail) => Some(sealed_part(mail, cancel)?),
+        None => evidence.sealed.as_deref().map(Spool::of).transpose()?,
+    };
+    let part = part.map(|part| Cancellable(BufReader::new(part), cancel));
+    let mut content = wants_content.then(Spool::new).transpose()?;
+
+    let (terms, decision, mut posted) = if PostingProof::is(&evidence.proof) {
+        let proof = PostingProof::parse_for(&evidence.proof, trust.cluster())?;
+        let posted = proof.verify(trust)?;
+        part.map(|part| proof.check_mail(part)).transpose()?;
+        (posted.terms, None, Some(posted.time))
+    } else {
+        let proof = Proof::parse_for(&evidence.proof, trust.cluster())?;
+        let report = match (part, &mut content) {
+            (Some(part), Some(content)) => {
+                verify::verify_with_mail(&proof, trust, part, BufWriter::new(content))
+            }
+            (Some(part), None) => verify::verify_with_mail(&proof, trust, part, io::sink()),
+            (None, _) if proof.claim == Claim::Fraud => Err(verify::Error::FraudUnseen),
+            (None, _) => verify::verify(&proof, trust),
+        }?;
+        // Its verdict is Released, which nobody must mistake for a delivery.
+        if let Opening::Fraud(garbage) = &report.opening {
+            return Err(Error::fraud(garbage));
+        }
+        (report.terms.clone(), Some(report), None)
+    };
+    if let Some(bytes) = &evidence.posting {
+        let posting = PostingProof::parse_for(bytes, trust.cluster())?.verify(trust)?;
+        if posting.exchange != terms.exchange() {
+            return Err(certificate::Error::OtherPosting {
+                expected: terms.exchange(),
+                found: posting.exchange,
+            }
+            .into());
+        }
+        posted = Some(posting.time);
+    }
+    if let Some(bytes) = &evidence.opening {
+        opening::check(&terms, bytes.as_slice(), io::sink())?;
+    }
+
+    let content_verified =
+        decision.as_ref().is_some_and(|report| matches!(report.opening, Opening::Shown { .. }));
+    if wants_content && !content_verified {
+        let message =
+            "there is no content to write: that requires a released mail and a proof that discloses it";
+        return Err(Error::invalid("NOT_SHOWN", message));
+    }
+    let report = Report {
+        terms: Terms::of(&terms),
+        verdict: decision.as_ref().map(|report| report.verdict.to_string()),
+        decided: decision.map(|report| report.time.millis()),
+        posted: posted.map(fairpost::Timestamp::millis),
+        content_verified,
+    };
+    Ok((report, content.map(|content| stream::deliver(content, file, cancel)).transpose()?.flatten()))
+}
+
+#[derive(FromPyObject)]
+#[pyo3(from_item_all)]
+pub(crate) struct Pdf {
+    proof: Source,
+    mail: Option<Source>,
+    posting: Option<Source>,
+    language: String,
+    time_zone: String,
+    subject: Option<String>,
+    provider: Option<String>,
+}
+
+impl Pdf {
+    pub(crate) fn write(self, trust: &Trust, cancel: &Cancel) -> Result<Vec<u8>> {
+        let language = Language::from_code(&self.language).ok_or_else(|| {
+            let codes: Vec<_> = Language::ALL.iter().map(|language| language.code()).collect();
+            Error::Value(format!("language must be one of {}, not {:?}", codes.join(", "), self.language))
+        })?;
+        let zone = TimeZone::new(&self.time_zone).map_err(|error| Error::Value(error.to_string()))?;
+        let provider = self.provider.map(Brand::new);
+        let bytes = Evidence::read(self.proof, cancel)?.proof;
+        let (proof, posting, embedded);
+        let mut certificate = if PostingProof::is(&bytes) {
+            posting = PostingProof::parse_for(&bytes, trust.cluster())?;
+            Certificate::of_posting(&posting, trust)
+        } else {
+            proof = Proof::parse_for(&bytes, trust.cluster())?;
+            Certificate::new(&proof, trust)
+        };
+        certificate = certificate.language(language).time_zone(&zone).describe_mail();
+        if let Some(source) = self.posting {
+            embedded = PostingProof::parse_for(&Evidence::read(source, cancel)?.proof, trust.cluster())?;
+            certificate = certificate.posting(&embedded);
+        }
+        if let Some(subject) = &self.subject {
+            certificate = certificate.subject(subject);
+        }
+        if let Some(provider) = &provider {
+            certificate = certificate.provider(provider);
+        }
+        Ok(match self.mail {
+            Some(mail) => certificate.write_with_mail(sealed_part(mail, cancel)?),
+            None => certificate.write(),
+        }?)
+    }
+}

@@ -1,0 +1,27 @@
+//! `fairpost._native`: the Rust SDK for the Python package in `python/fairpost`, which has the public API.
+//!
+//! Whatever may take long is a job. It runs on Rust threads that never call Python, and Python waits for it on a file
+//! descriptor. So signals, cancellation and interpreter exit need no support here. The tests are in `tests/consumers`.
+
+mod client;
+mod error;
+mod evidence;
+mod identity;
+mod job;
+mod mail;
+mod process;
+mod stream;
+
+use pyo3::prelude::*;
+
+#[pymodule(gil_used = true)]
+fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
+    module.add("MAX_SAVED", fairpost::saved::MAX_MAIL)?;
+    module.add_class::<client::Client>()?;
+    module.add_class::<identity::Identity>()?;
+    module.add_class::<job::Job>()?;
+    module.add_class::<job::Notifier>()?;
+    module.add_class::<stream::Spool>()?;
+    module.add_function(wrap_pyfunction!(identity::read_card, module)?)
+}
