@@ -3,6 +3,9 @@
 //! Whatever may take long is a job. It runs on Rust threads that never call Python, and Python waits for it on a file
 //! descriptor. So signals, cancellation and interpreter exit need no support here. The tests are in `tests/consumers`.
 
+// `cargo test --lib` links a test program even with `test = false`, and that has no interpreter.
+#![cfg(not(test))]
+
 mod client;
 mod error;
 mod evidence;

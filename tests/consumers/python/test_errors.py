@@ -99,7 +99,7 @@ def test_wrong_evidence_does_not_verify(client, anna, ben, mail):
     for proof in client.proof(anna, mail), client.post(anna, mail):
         fails(InvalidError, "PROOF", client.verify, proof, "other.eml")
         for damaged in proof[:-1], proof[:-1] + bytes([proof[-1] ^ 1]), b"", "sealed.eml", b"%PDF-1.7\n":
-            fails(InvalidError, "PROOF", client.verify, damaged)
+            fails(InvalidError, "PROOF", client.verify, damaged, "sealed.eml")
 
 
 def test_failed_sealing_writes_nothing(client, anna, ben):
