@@ -206,7 +206,13 @@ invalid! {
     certificates::Error: "CERTIFICATE" {};
     draft::Error: "MAIL" { draft::Error::Io(error) => error.into() };
     identity::CertifyError: "CERTIFICATE" {};
-    identity::Error: "IDENTITY" { identity::Error::File(error) => error.into() };
+    identity::Error: "IDENTITY" {
+        identity::Error::File(error) => error.into(),
+        identity::Error::NoCertificate(address) => Error::invalid(
+            "IDENTITY",
+            format!("{address} has no certificate yet: send certificate_request() to a CA, then install() it"),
+        )
+    };
     mail::Error: "MAIL" { mail::Error::Io(error) => error.into() };
     opening::Error: "PROOF" { opening::Error::Io(error) => error.into() };
     posting::Error: "PROOF" {};

@@ -118,6 +118,7 @@ def test_wrong_arguments_are_explained(client, anna, ben, mail):
     card = ben.card()
     for kind, words, call in [
         (TypeError, "Card or an address", lambda: client.seal(anna, ben, LETTER, "out")),
+        (TypeError, "Card.load", lambda: client.seal(anna, card.text, LETTER, "out")),
         (TypeError, "an Identity", lambda: client.status("anna.id", mail)),
         (TypeError, "only the header", lambda: client.open(ben, mail)),
         (TypeError, "binary file", lambda: client.seal(anna, card, io.StringIO("text"), "out")),

@@ -21,7 +21,7 @@ SAVED = {
 def test_identity_is_certified_by_request(anna, ben):
     carol = Identity.generate("Carol <carol@example.com>")
     assert (carol.address, carol.expires) == ("carol@example.com", None)
-    fails(InvalidError, "IDENTITY", carol.card)
+    assert "certificate_request()" in str(fails(InvalidError, "IDENTITY", carol.card))
     Path("carol.csr").write_text(carol.certificate_request())
     issued = command("fairpostctl ca issue --ca cluster/ca --address carol@example.com --csr carol.csr")
     fails(InvalidError, "CERTIFICATE", ben.install, issued)

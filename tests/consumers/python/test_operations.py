@@ -116,6 +116,8 @@ def test_python_accepts_what_the_command_made(ben):
     command("fairpost seal --identity anna.id --to ben.card --opening opening --output sealed.eml letter.eml")
     client = Client(TRUST)
     assert client.open(ben, "sealed.eml").read() == LETTER
+    with_opening = command("fairpost proof --identity anna.id --pdf --without-content --opening opening sealed.eml")
+    assert client.verify(with_opening).verdict == Verdict.RELEASED
     command("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=Example -keyout seal.key -out seal.pem")
     pdf = command("fairpost proof --identity anna.id --pdf --seal-cert seal.pem --seal-key seal.key sealed.eml")
     assert client.verify(pdf).content_verified

@@ -61,6 +61,8 @@ def seal(
     """
     if not isinstance(to, Card | str):
         raise TypeError(f"expected a Card or an address as the recipient, not {type(to).__name__}")
+    if isinstance(to, str) and "BEGIN FAIRPOST CARD" in to:
+        raise TypeError("a str is taken as an address: pass Card.load(text.encode())")
     if not isinstance(lifetime, timedelta):
         raise TypeError(f"lifetime must be a timedelta, not {type(lifetime).__name__}")
     if lifetime <= timedelta(0):
