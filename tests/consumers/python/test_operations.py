@@ -113,12 +113,19 @@ def test_python_accepts_what_the_command_made(ben):
     Path("letter.eml").write_bytes(LETTER)
     Path("ben.card").write_text(ben.card().text)
     assert Card.load("ben.card").address == ben.address
-    command("fairpost seal --identity anna.id --to ben.card --opening opening --output sealed.eml letter.eml")
+    command("fairpost seal --identity anna.id --to ben.card --output sealed.eml letter.eml")
     client = Client(TRUST)
     assert client.open(ben, "sealed.eml").read() == LETTER
-    with_opening = command("fairpost proof --identity anna.id --pdf --without-content --opening opening sealed.eml")
-    assert client.verify(with_opening).verdict == Verdict.RELEASED
     command("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=Example -keyout seal.key -out seal.pem")
     pdf = command("fairpost proof --identity anna.id --pdf --seal-cert seal.pem --seal-key seal.key sealed.eml")
     assert client.verify(pdf).content_verified
     assert "seal is broken" in str(fails(InvalidError, "PROOF", client.verify, pdf.replace(b"%PDF-1.7", b"%PDF-1.6")))
+
+
+def test_certificate_with_an_opening_verifies(anna, ben):
+    Path("letter.eml").write_bytes(LETTER)
+    command(f"fairpost seal --identity anna.id --to-address {ben.address} --opening opening --output sealed letter.eml")
+    client = Client(TRUST)
+    client.withdraw(anna, "sealed")
+    report = client.verify(command("fairpost proof --identity anna.id --pdf --opening opening sealed"))
+    assert (report.verdict, report.content_verified) == (Verdict.WITHDRAWN, False)
