@@ -1,7 +1,8 @@
 //! The Tokio runtime of this process, and what happens to it in a fork.
 //!
-//! A child has none of its parent's threads, so it starts its own runtime and leaks what belongs to the old one. If work
-//! was in progress at the fork, a lock in the SDK may stay held forever, and the child is refused (`test_process.py`).
+//! A child has none of its parent's threads, so it starts its own runtime and leaks what belongs to the old one. If
+//! work was in progress at the fork, a lock in the SDK may stay held forever, so the child is refused
+//! (`test_process.py`).
 
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::{mem, process};
