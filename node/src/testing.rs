@@ -10,7 +10,7 @@ use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::EncodePrivateKey as _;
 use fairpost_proto::chain::{self, Anchor, Chain};
 use fairpost_proto::cose::{Payload, Signed};
-use fairpost_proto::entry::{self, Command, Demand, Head, Opening};
+use fairpost_proto::entry::{self, Command, Head, Opening, PartyCommand};
 use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -21,7 +21,7 @@ use fairpost_proto::terms::{Address, Fields, Recipient, Sender, Terms};
 use fairpost_proto::threshold::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::vote::{Certificate, Vote};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
@@ -144,7 +144,7 @@ impl World {
         });
         let view = View::genesis(
             "world",
-            Constitution {
+            ClusterConfig {
                 members: members.collect(),
                 faults: 1,
                 commitment,
@@ -297,7 +297,7 @@ impl World {
     }
 
     /// The command for this verdict on exchange number `number`.
-    pub(crate) fn command(&self, number: u8, verdict: Verdict) -> Demand {
+    pub(crate) fn command(&self, number: u8, verdict: Verdict) -> PartyCommand {
         let nro = self.nro(number);
         let answer = Answer::to(&nro);
         let evidence = match verdict {
@@ -306,7 +306,7 @@ impl World {
             Verdict::Refused => Some(self.recipient.sign(Refusal(answer))),
             Verdict::Expired => None,
         };
-        Demand { verdict, nro: nro.bytes().to_vec(), evidence }
+        PartyCommand { verdict, nro: nro.bytes().to_vec(), evidence }
     }
 
     /// An entry by the member at `leader` that follows `state`, as it stands in the log.

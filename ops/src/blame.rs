@@ -233,7 +233,7 @@ pub fn proof_against(
     trust: &Trust,
     member: &str,
     said: &[MemberResponse<Blames>],
-) -> Option<(Vec<u8>, misconduct::Conviction)> {
+) -> Option<(Vec<u8>, misconduct::VerifiedMisconduct)> {
     let identity = trust.view().member_by_name(member).map(|(_, member)| member.key_id())?;
     let blames = answers(said).flat_map(|(_, answer)| &answer.blames);
     let mut seen = BTreeSet::new();

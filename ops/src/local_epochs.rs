@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use fairpost_node::config::Config;
-use fairpost_node::epochs::known::Files;
+use fairpost_node::epochs::epoch_files::Files;
 use fairpost_node::epochs::{joining, layout};
 
 use crate::settings::Error;

@@ -206,7 +206,7 @@ mod tests {
                 // Verbs of one group may share a section.
                 let (group, last) = verb.rsplit_once(' ').unwrap();
                 let shared =
-                    section(group).is_some_and(|text| text.contains(&format!("`{last}`: `version`")));
+                    section(group).is_some_and(|text| text.contains(&format!("subcommand `{last}` prints")));
                 assert!(shared || section(verb).is_some(), "{verb} is not in docs/json.md");
             }
             let verbs = command.get_subcommands();

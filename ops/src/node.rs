@@ -29,7 +29,7 @@ use ed25519_dalek::SigningKey;
 use fairpost::saved;
 use fairpost_api::tls::{Credentials, Target};
 use fairpost_node::config::{self, Config};
-use fairpost_node::keys::{CopyKey, ShareFile, read_passphrase, write_private};
+use fairpost_node::keys::{BackupKey, ShareFile, read_passphrase, write_private};
 use fairpost_proto::armor;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -194,7 +194,7 @@ impl PreviousEpoch {
                 let parts: Result<Vec<_>, _> =
                     key_parts.iter().map(|path| share::read_key_part(path)).collect();
                 let parts = parts.map_err(Box::new)?;
-                let key = passphrase.as_ref().map_or(CopyKey::Parts(&parts), CopyKey::Passphrase);
+                let key = passphrase.as_ref().map_or(BackupKey::Parts(&parts), BackupKey::Passphrase);
                 let (identity, share) = share::read_copy(copy, trust.view(), key).map_err(Box::new)?;
                 Ok(Self { trust, member: Some((identity, Share::Copied(share))) })
             }
@@ -202,7 +202,7 @@ impl PreviousEpoch {
     }
 
     /// Writes what is new of it into the folder of the server that joins; gives what its configuration says.
-    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::Joins, Error> {
+    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::JoinFiles, Error> {
         let text = armor::encode(armor::TRUST, &self.trust.to_bytes());
         CreatedFiles::public(&files.file(folder, BEFORE), &text)?;
         let share = match &self.member {
@@ -216,7 +216,7 @@ impl PreviousEpoch {
                 Some(BEFORE_SHARE.into())
             }
         };
-        Ok(config::Joins { change: CHANGE.into(), trust: BEFORE.into(), share })
+        Ok(config::JoinFiles { change: CHANGE.into(), trust: BEFORE.into(), share })
     }
 }
 
@@ -270,10 +270,10 @@ struct Configuration<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<&'a Path>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    joins: Option<config::Joins>,
+    joins: Option<config::JoinFiles>,
 }
 
-fn configuration(new: &NewServer<'_>, joins: Option<config::Joins>) -> Result<String, Error> {
+fn configuration(new: &NewServer<'_>, joins: Option<config::JoinFiles>) -> Result<String, Error> {
     let own = new.own.as_ref();
     let values = Configuration {
         name: new.name,

@@ -256,7 +256,7 @@ mod tests {
         fs::write(&path, " ".repeat(MAX_BYTES as usize) + &both).unwrap();
         assert!(read_anchors(&path).unwrap_err().to_string().contains("more than 65536 bytes"));
         fs::write(&path, "").unwrap();
-        assert!(read_anchors(&path).unwrap_err().to_string().contains("nothing in it is one"));
+        assert!(read_anchors(&path).unwrap_err().to_string().contains("the file contains none"));
     }
 
     #[test]

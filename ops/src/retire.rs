@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use fairpost_node::config::Config;
-use fairpost_node::epochs::known::{self, Files};
+use fairpost_node::epochs::epoch_files::{self, Files};
 use fairpost_proto::ids::Timestamp;
 
 use crate::backup::{self, RestoreSummary};
@@ -20,7 +20,7 @@ pub enum Error {
     Settings(#[from] settings::Error),
     /// What a server knows of other epochs.
     #[error(transparent)]
-    Epochs(#[from] known::Error),
+    Epochs(#[from] epoch_files::Error),
     #[error(transparent)]
     Backup(#[from] backup::Error),
     /// It is the newest epoch.

@@ -9,8 +9,8 @@ use fairpost::trust::{self, Trust};
 use fairpost_api::tls::{Credentials, CredentialsError};
 use fairpost_node::ceremony::Paths;
 use fairpost_node::config::{self, Config};
-use fairpost_node::epochs::joining::{self, Due};
-use fairpost_node::epochs::known;
+use fairpost_node::epochs::epoch_files;
+use fairpost_node::epochs::joining::{self, JoinStage};
 use fairpost_node::keys::{self, ShareFile, read_private};
 use fairpost_proto::view::Member;
 use fairpost_proto::{armor, binding};
@@ -235,8 +235,8 @@ pub fn validate(path: &Path) -> Result<Config, Error> {
     let due = !joining.is_nothing() || ceremony.is_due(&config);
     let identity = match (joining, &config.joins) {
         // Who the members are is still to be said.
-        (Due::Change(_), _) => operator::read_key(&config.identity)?.verifying_key(),
-        (Due::Epoch(_, change), Some(joins)) => {
+        (JoinStage::Change(_), _) => operator::read_key(&config.identity)?.verifying_key(),
+        (JoinStage::Epoch(_, change), Some(joins)) => {
             identify(&config, change.change().next().members(), &joins.change)?.0.identity
         }
         _ if due => {
@@ -291,7 +291,7 @@ pub(crate) fn identify<'m>(
 /// If its files can't be read.
 pub fn own_trust(config: &Config) -> Result<Trust, Error> {
     let trust = read_trust(&config.trust)?;
-    Ok(known::at_own_epoch(&config.data, trust).map_err(joining::Error::from)?)
+    Ok(epoch_files::at_own_epoch(&config.data, trust).map_err(joining::Error::from)?)
 }
 
 /// Reads a trust file.

@@ -15,8 +15,10 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{CloseShareRequest, OpenOldShareRequest, OpenShareRequest};
 use fairpost_node::config::Config;
-use fairpost_node::epochs::joining::{self, Due};
-use fairpost_node::keys::{self, CopyKey, KeySource as _, Passphrase, ShareCopy, ShareFile, share_copy};
+use fairpost_node::epochs::joining::{self, JoinStage};
+use fairpost_node::keys::{
+    self, BackupKey, KeySource as _, Passphrase, ShareBackup, ShareFile, share_backup,
+};
 use fairpost_proto::armor;
 use fairpost_proto::escrow::KeyPart;
 use fairpost_proto::threshold::KeyShare;
@@ -59,7 +61,7 @@ pub enum Error {
     NoCopy { path: PathBuf, source: armor::Error },
     /// A copy can't be made or opened.
     #[error("{path}: {source}")]
-    Copy { path: PathBuf, source: share_copy::Error },
+    Copy { path: PathBuf, source: share_backup::Error },
     /// The node says no.
     #[error("{name}: {problem}")]
     Refused { name: String, problem: String },
@@ -151,7 +153,7 @@ impl LocalShare {
     pub fn open(config: &Path, patience: Duration) -> Result<Self, Error> {
         let config = settings::validate(config)?;
         let (trust, members, joins) = match joining::due(&config).map_err(settings::Error::from)? {
-            Due::Epoch(trust, change) => (trust, change.change().next().members().to_vec(), true),
+            JoinStage::Epoch(trust, change) => (trust, change.change().next().members().to_vec(), true),
             _ => {
                 let trust = settings::own_trust(&config)?;
                 let members = trust.view().members().to_vec();
@@ -259,9 +261,9 @@ impl LocalShare {
         let share = share.share().ok_or_else(|| keys::Error::Erased { path: self.config.share.clone() })?;
         let identity = operator::read_key(&self.config.identity)?;
         let copy =
-            ShareCopy::new(self.trust.view(), &identity, &share, passphrase.filter(|_| !for_operators))
+            ShareBackup::new(self.trust.view(), &identity, &share, passphrase.filter(|_| !for_operators))
                 .map_err(|source| Error::Copy { path: self.config.share.clone(), source })?;
-        Ok(armor::encode(share_copy::LABEL, &copy.to_bytes()))
+        Ok(armor::encode(share_backup::LABEL, &copy.to_bytes()))
     }
 }
 
@@ -270,7 +272,7 @@ impl LocalShare {
 /// # Errors
 ///
 /// If the copy is of another cluster or epoch, or the key another one.
-pub fn read_copy(path: &Path, view: &View, key: CopyKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
+pub fn read_copy(path: &Path, view: &View, key: BackupKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
     with_copy(path, |copy| copy.open(view, key))
 }
 
@@ -286,7 +288,7 @@ pub fn write_key_part<'v>(
     out: &Path,
 ) -> Result<&'v Member, Error> {
     let (part, member) = with_copy(copy, |copy| copy.key_part(view, operator))?;
-    keys::write_private(out, &Zeroizing::new(armor::encode(share_copy::PART_LABEL, &part.to_bytes())))?;
+    keys::write_private(out, &Zeroizing::new(armor::encode(share_backup::PART_LABEL, &part.to_bytes())))?;
     Ok(member)
 }
 
@@ -296,15 +298,15 @@ pub fn write_key_part<'v>(
 ///
 /// If there is none.
 pub fn read_key_part(path: &Path) -> Result<KeyPart, Error> {
-    let part = KeyPart::parse(&unarmored(path, share_copy::PART_LABEL)?);
+    let part = KeyPart::parse(&unarmored(path, share_backup::PART_LABEL)?);
     part.map_err(|source| Error::Copy { path: path.to_owned(), source: source.into() })
 }
 
 fn with_copy<T>(
     path: &Path,
-    work: impl FnOnce(ShareCopy) -> Result<T, share_copy::Error>,
+    work: impl FnOnce(ShareBackup) -> Result<T, share_backup::Error>,
 ) -> Result<T, Error> {
-    let done = ShareCopy::parse(&unarmored(path, share_copy::LABEL)?).and_then(work);
+    let done = ShareBackup::parse(&unarmored(path, share_backup::LABEL)?).and_then(work);
     done.map_err(|source| Error::Copy { path: path.to_owned(), source })
 }
 

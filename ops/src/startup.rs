@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use fairpost_node::ceremony::Paths;
 use fairpost_node::config::{Config, credential};
 use fairpost_node::epochs::joining;
-use fairpost_node::keys::{self, Held, KeySource as _, ShareFile, read_passphrase};
+use fairpost_node::keys::{self, KeySource as _, ShareAvailability, ShareFile, read_passphrase};
 
 use crate::settings;
 
@@ -48,7 +48,7 @@ pub fn validate(path: &Path) -> Result<Config, Error> {
     let trust = settings::own_trust(&config)?;
     let share = ShareFile::open(&config.share, trust.view(), &config.name).map_err(settings::Error::from)?;
     keys::expect_data(&config, &share).map_err(Error::Data)?;
-    if let (Held::Locked, Some(file)) = (share.held(), &config.passphrase)
+    if let (ShareAvailability::Locked, Some(file)) = (share.held(), &config.passphrase)
         // A credential is there while the node runs, and for root.
         && (file.exists() || !credential::is(file))
     {

@@ -19,13 +19,13 @@ use fairpost_node::config::Config;
 use fairpost_node::consensus::LogStore;
 use fairpost_node::host::clock;
 use fairpost_node::keys::ShareFile;
-use fairpost_node::ledger::{self, Applied, Block, Exchange, Exchanges, Standing, State};
-use fairpost_node::store::{self, Database, Folder, Home, Ledger, Memory, Store, Writer};
+use fairpost_node::ledger::{self, AppliedEntry, Block, Exchange, ExchangeStatus, Exchanges, State};
+use fairpost_node::store::{self, DataDir, Database, Ledger, LedgerLocation, MemoryBudget, Store, Writer};
 use fairpost_node::witness::store::Store as WitnessStore;
-use fairpost_node::witness::tally::{self, Counted, Leaves, Tally};
+use fairpost_node::witness::tally::{self, CountedVote, LeafSet, Tally};
 use fairpost_ops::operator;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Demand, Entry, Head};
+use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
 use fairpost_proto::evidence::{Answer, Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -106,7 +106,7 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
         let folder = if member.config.name == first.config.name {
             Arc::clone(&folder)
         } else {
-            Arc::new(Folder::open(&member.config.data, &owner(&member.config, &trust))?)
+            Arc::new(DataDir::open(&member.config.data, &owner(&member.config, &trust))?)
         };
         begin_log(&member.config, &folder).await?;
         witnesses.push(Witness::open(member, &trust, folder).await?);
@@ -151,15 +151,15 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
     })
 }
 
-fn owner(config: &Config, trust: &Trust) -> store::Identity {
-    store::Identity { node: config.name.clone(), cluster: trust.cluster() }
+fn owner(config: &Config, trust: &Trust) -> store::DataDirOwner {
+    store::DataDirOwner { node: config.name.clone(), cluster: trust.cluster() }
 }
 
 /// The ledger of a node that does not run.
-pub fn open_ledger(config: &Config, trust: &Trust) -> anyhow::Result<(Ledger, Arc<Folder>)> {
-    let folder = Arc::new(Folder::open(&config.data, &owner(config, trust))?);
+pub fn open_ledger(config: &Config, trust: &Trust) -> anyhow::Result<(Ledger, Arc<DataDir>)> {
+    let folder = Arc::new(DataDir::open(&config.data, &owner(config, trust))?);
     let report = |error: &store::Error| eprintln!("{error}");
-    Ok((Ledger::open(Home::new(Arc::clone(&folder), Memory::default(), report))?, folder))
+    Ok((Ledger::open(LedgerLocation::new(Arc::clone(&folder), MemoryBudget::default(), report))?, folder))
 }
 
 fn people(ca: &Path, filling: Filling) -> anyhow::Result<Vec<Identity>> {
@@ -198,7 +198,7 @@ fn token(trust: &Trust, key: &KeyShare, leaf: &Leaf) -> anyhow::Result<(Exchange
 }
 
 /// A command that releases a new exchange.
-fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<Demand> {
+fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<PartyCommand> {
     let pick = || people.get(OsRng.next_u32() as usize % people.len()).context("nobody is there");
     let (sender, recipient) = (pick()?, pick()?);
     let (mut nonce, mut content) = ([0; 16], [0; 32]);
@@ -218,11 +218,16 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<Demand> {
     let nro = sender.sign(Nro { terms, sealed: Digest::of(&content) })?;
     let nrr = recipient.sign(Nrr(Answer::to(&nro)))?;
     let (nro, evidence) = (nro.bytes().to_vec(), Some(nrr.bytes().to_vec()));
-    Ok(Demand { verdict: Verdict::Released, nro, evidence })
+    Ok(PartyCommand { verdict: Verdict::Released, nro, evidence })
 }
 
 /// What an entry with these commands does.
-fn apply(view: &View, leader: &SigningKey, state: &State, commands: &[Demand]) -> anyhow::Result<Applied> {
+fn apply(
+    view: &View,
+    leader: &SigningKey,
+    state: &State,
+    commands: &[PartyCommand],
+) -> anyhow::Result<AppliedEntry> {
     let batch: Vec<Command> = commands.iter().cloned().map(Command::Party).collect();
     let batch = entry::write_batch(&batch);
     let time = fairpost::now().max(state.time);
@@ -260,7 +265,7 @@ fn apply(view: &View, leader: &SigningKey, state: &State, commands: &[Demand]) -
         ensure!(applied.block == block && applied.exchanges == exchanges && applied.nodes == nodes);
         ensure!(applied.state.to_bytes() == next.to_bytes());
     }
-    Ok(Applied { state: next, outcomes: Vec::new(), block, exchanges, nodes })
+    Ok(AppliedEntry { state: next, outcomes: Vec::new(), block, exchanges, nodes })
 }
 
 /// No exchange was decided before.
@@ -269,7 +274,7 @@ struct Nothing;
 impl Exchanges for Nothing {
     type Error = Infallible;
 
-    fn standing(&self, _: &ExchangeId) -> Result<Option<Standing>, Infallible> {
+    fn standing(&self, _: &ExchangeId) -> Result<Option<ExchangeStatus>, Infallible> {
         Ok(None)
     }
 }
@@ -302,8 +307,8 @@ fn membership(view: &View) -> Vec<u8> {
 }
 
 /// Makes an empty log, for a node that has signed much and has none is taken for one that lost it.
-async fn begin_log(config: &Config, folder: &Arc<Folder>) -> anyhow::Result<()> {
-    let database = folder.database(Store::Log, LogStore::COLUMNS, &Memory::default())?;
+async fn begin_log(config: &Config, folder: &Arc<DataDir>) -> anyhow::Result<()> {
+    let database = folder.database(Store::Log, LogStore::COLUMNS, &MemoryBudget::default())?;
     let (writer, thread) = Writer::start(database.clone(), Store::Log, |error| eprintln!("{error}"))?;
     LogStore::open(database, writer.clone(), Arc::new(clock::now), config.log.keep())?.begin().await?;
     writer.close().await;
@@ -316,13 +321,13 @@ struct Witness {
     store: WitnessStore,
     writer: store::Handle,
     thread: thread::JoinHandle<Result<(), store::Error>>,
-    _folder: Arc<Folder>,
+    _folder: Arc<DataDir>,
 }
 
 impl Witness {
-    async fn open(member: &Member, trust: &Trust, folder: Arc<Folder>) -> anyhow::Result<Self> {
+    async fn open(member: &Member, trust: &Trust, folder: Arc<DataDir>) -> anyhow::Result<Self> {
         let database: Database =
-            folder.database(Store::Witness, WitnessStore::COLUMNS, &Memory::default())?;
+            folder.database(Store::Witness, WitnessStore::COLUMNS, &MemoryBudget::default())?;
         let (writer, thread) = Writer::start(database.clone(), Store::Witness, |error| eprintln!("{error}"))?;
         let mut share = ShareFile::open(&member.config.share, trust.view(), &member.config.name)?;
         let (store, _) = WitnessStore::open(database, writer.clone(), &mut share).await?;
@@ -332,11 +337,11 @@ impl Witness {
     /// Votes for all leaves of these blocks, and keeps the votes of a quorum.
     async fn vote(&self, view: &View, members: &[Member], blocks: &[Block]) -> anyhow::Result<()> {
         let all = |block: &Block| {
-            let mut leaves = Leaves::none(block.leaves.len());
+            let mut leaves = LeafSet::none(block.leaves.len());
             (0..block.leaves.len()).for_each(|place| leaves.insert(place));
             leaves
         };
-        let choices: Vec<(Block, Leaves)> = blocks.iter().map(|block| (block.clone(), all(block))).collect();
+        let choices: Vec<(Block, LeafSet)> = blocks.iter().map(|block| (block.clone(), all(block))).collect();
         self.store.choose(&choices, &[]).await?;
         let voters = members.get(..view.quorum().q()).context("fewer members than a quorum")?;
         let mut tallies = Vec::new();
@@ -354,7 +359,7 @@ impl Witness {
             let sign = |member: &Member| {
                 let signer = fairpost_proto::chain::key_id(&member.identity.verifying_key());
                 let vote = Signed::sign(vote, signer, &member.identity);
-                Counted { vote, leaves: leaves.clone() }
+                CountedVote { vote, leaves: leaves.clone() }
             };
             let mut tally = Tally::new(block.clone());
             for member in voters {

@@ -18,8 +18,8 @@ use anyhow::{Context as _, ensure};
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{Outcome, State};
-use fairpost_node::consensus::era;
 use fairpost_node::consensus::message::Vote as RaftVote;
+use fairpost_node::consensus::reset_numbering;
 use fairpost_proto::entry::Command;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -241,7 +241,8 @@ impl Mix {
             cluster.ready(follower).await?;
             // Exchanges that are contested from before may have gone on.
             let status = cluster.status(leads).await?;
-            if status.role == "leader" && status.last_log_index == era::within(branch.last.index) {
+            if status.role == "leader" && status.last_log_index == reset_numbering::within(branch.last.index)
+            {
                 return Ok((leads, branch));
             }
         }

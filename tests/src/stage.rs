@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::evidence::{self, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
@@ -220,7 +220,7 @@ pub fn patient(first: usize) -> Options {
 /// A party's command for the leader.
 pub fn demand(verdict: Verdict, sealed: &SealedMail, evidence: Option<&[u8]>) -> Command {
     let nro = sealed.nro().bytes().to_vec();
-    Command::Party(Demand { verdict, nro, evidence: evidence.map(<[u8]>::to_vec) })
+    Command::Party(PartyCommand { verdict, nro, evidence: evidence.map(<[u8]>::to_vec) })
 }
 
 /// Waits until these nodes have the same log, and have applied all of it.

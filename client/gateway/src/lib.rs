@@ -8,7 +8,7 @@
 //! cluster's verdict ─▶ queue ─SMTP▶ Postfix ─▶ Anna's inbox, with the certificate
 //! ```
 //!
-//! The layers, top down. A module imports only from those below it, which `tools/check-deps` enforces.
+//! The layers, top down. A module imports only from those below it, which `tools/check-layers` enforces.
 //!
 //! | module | its job |
 //! |---|---|

@@ -20,14 +20,14 @@ fn root() -> PathBuf {
 const SERVICES: [(&str, &[&str]); 6] = [
     ("exchange", &["admission", "../contact", "../members/error.rs", "exchange.rs", "watch.rs", "exchange"]),
     ("cluster", &["cluster.rs"]),
-    ("revocations", &["revoked.rs"]),
-    ("admin", &["admin.rs", "alarms.rs", "blame.rs", "level.rs", "revocation.rs"]),
+    ("revocations", &["revocation_status.rs"]),
+    ("admin", &["admin.rs", "alarms.rs", "blame.rs", "feature_level.rs", "revocation.rs"]),
     ("audit", &["audit"]),
     ("epoch", &["epochs.rs"]),
 ];
 
 /// What members hear of each other, and of tokens that are handed in.
-const MEMBERS: [&str; 5] = ["engines.rs", "peer.rs", "peers.rs", "raft.rs", "tokens.rs"];
+const MEMBERS: [&str; 5] = ["epoch_engines.rs", "peer.rs", "peers.rs", "raft.rs", "tokens.rs"];
 
 /// The reasons that the Rust sources at this path put into an ErrorInfo.
 fn given(path: &Path) -> BTreeSet<String> {

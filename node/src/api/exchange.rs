@@ -14,7 +14,7 @@ use fairpost_api::v1::exchange_server::Exchange as Service;
 use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, ShareParts, State};
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::{self, Signed};
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{self, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::posting::Posting;
@@ -54,7 +54,7 @@ pub struct ExchangeService {
 struct Taken {
     admitted: VerifiedRequest,
     /// What to have ordered, if anything was asked for and nothing stands yet.
-    demand: Option<Demand>,
+    demand: Option<PartyCommand>,
     source: Source,
     _turn: WorkPermit,
 }
@@ -212,7 +212,7 @@ impl ExchangeService {
     async fn decide(
         &self,
         admitted: &VerifiedRequest,
-        demand: &Demand,
+        demand: &PartyCommand,
         permit: Permit,
     ) -> Result<(Exchange, VerifiedToken), Status> {
         self.contact.decide(admitted, demand).await.inspect(|_| permit.complete())

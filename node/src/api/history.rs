@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::Places;
+use fairpost_api::tls::ConcurrencyLimit;
 use fairpost_api::v1::history_server::History;
 use fairpost_api::v1::{
     ExportEvidenceRequest, ExportEvidenceResponse, ExportLogRequest, GetHoldingsRequest, Holdings,
@@ -31,17 +31,17 @@ pub struct HistoryService {
     /// Admits former members too: they learn here that they may erase their shares.
     gate: Authenticator,
     history: history::Handle,
-    exports: Arc<Places<KeyId>>,
+    exports: Arc<ConcurrencyLimit<KeyId>>,
     halted: watch::Receiver<bool>,
 }
 
 impl HistoryService {
     pub fn new(gate: Authenticator, history: history::Handle, halted: watch::Receiver<bool>) -> Self {
-        Self { gate, history, exports: Places::new(EXPORTS.0, EXPORTS.1), halted }
+        Self { gate, history, exports: ConcurrencyLimit::new(EXPORTS.0, EXPORTS.1), halted }
     }
 
     /// Personal data goes to the newest view's members and operators only.
-    fn enter<T>(&self, request: &Request<T>) -> Result<(KeyId, fairpost_api::tls::Place<KeyId>), Status> {
+    fn enter<T>(&self, request: &Request<T>) -> Result<(KeyId, fairpost_api::tls::Slot<KeyId>), Status> {
         let caller = Authenticator::new(self.history.trust().view()).caller(request)?;
         let place = self.exports.take(caller);
         Ok((caller, place.ok_or_else(|| error::overloaded("too many concurrent exports", RETRY))?))

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{Place, Places};
+use fairpost_api::tls::{ConcurrencyLimit, Slot};
 use fairpost_api::v1::peer_server::Peer;
 use fairpost_api::v1::{
     CastVotesRequest, CastVotesResponse, CompareEntriesRequest, CompareEntriesResponse, ForwardRequest,
@@ -61,15 +61,15 @@ pub struct PeerService {
     pub contact: RequestCoordinator,
     pub heads: EntryHeaders,
     pub healing: log_reset::Handle,
-    pub calls: Arc<Places<u16>>,
+    pub calls: Arc<ConcurrencyLimit<u16>>,
     /// When it is true, streams that stay open end.
     pub halted: watch::Receiver<bool>,
 }
 
 impl PeerService {
     /// A place for each call, within the bound for each member.
-    pub fn places() -> Arc<Places<u16>> {
-        Places::new(CALLS, usize::MAX)
+    pub fn places() -> Arc<ConcurrencyLimit<u16>> {
+        ConcurrencyLimit::new(CALLS, usize::MAX)
     }
 
     /// Refuses openings that do not hold: whoever orders one is blamed for it. What parties ask for is signed by them, and
@@ -115,7 +115,7 @@ impl PeerService {
         compared.await?.map_err(error::internal)
     }
 
-    fn caller<T>(&self, request: &Request<T>) -> Result<(u16, Place<u16>), Status> {
+    fn caller<T>(&self, request: &Request<T>) -> Result<(u16, Slot<u16>), Status> {
         let member = self.gate.member(request)?;
         let place = self.calls.take(member);
         let place =

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{ConnectInfo, Places};
+use fairpost_api::tls::{ConcurrencyLimit, ConnectInfo};
 use fairpost_api::v1::tokens_server::Tokens;
 use fairpost_api::v1::{
     GetTokensRequest, GetTokensResponse, HandInTokensRequest, HandInTokensResponse, VerdictToken,
@@ -31,13 +31,13 @@ pub struct TokensService {
     pub admission: Arc<Admission>,
     pub view: Arc<View>,
     pub copies: Handle,
-    pub calls: Arc<Places<u16>>,
+    pub calls: Arc<ConcurrencyLimit<u16>>,
 }
 
 impl TokensService {
     /// A place for each call, within the bound for each member.
-    pub fn places() -> Arc<Places<u16>> {
-        Places::new(CALLS, usize::MAX)
+    pub fn places() -> Arc<ConcurrencyLimit<u16>> {
+        ConcurrencyLimit::new(CALLS, usize::MAX)
     }
 
     /// Takes a token of somebody who is no member: it is checked at once, in its sender's turn.

@@ -31,7 +31,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{Connection, Place, Places, Source};
+use fairpost_api::tls::{ConcurrencyLimit, Connection, Slot, Source};
 use fairpost_api::v1::Outcome;
 use fairpost_proto::ids::{KeyId, Timestamp, Verdict};
 use futures::future::BoxFuture;
@@ -118,21 +118,22 @@ struct Seats {
     each: usize,
     part: usize,
     all: usize,
-    places: Arc<Places<Party>>,
-    recipients: Arc<Places<(Party, KeyId)>>,
+    places: Arc<ConcurrencyLimit<Party>>,
+    recipients: Arc<ConcurrencyLimit<(Party, KeyId)>>,
 }
 
 /// One of the [`Seats`], free again when it is dropped.
 #[derive(Debug)]
 struct Taken {
-    _place: Place<Party>,
-    _recipient: Option<Place<(Party, KeyId)>>,
+    _place: Slot<Party>,
+    _recipient: Option<Slot<(Party, KeyId)>>,
 }
 
 impl Seats {
     fn new(each: usize, all: usize) -> Self {
         let part = (each / PART).max(1);
-        let (places, recipients) = (Places::new(each, all), Places::new(part, usize::MAX));
+        let (places, recipients) =
+            (ConcurrencyLimit::new(each, all), ConcurrencyLimit::new(part, usize::MAX));
         Self { each, part, all, places, recipients }
     }
 

@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use fairpost_proto::armor;
-use fairpost_proto::ceremony::{Kept, Transcript};
+use fairpost_proto::ceremony::{MemberSecrets, Transcript};
 use fairpost_proto::trust::Trust;
 use tracing::{info, warn};
 
@@ -23,7 +23,12 @@ use crate::store::Store;
 
 /// Writes it all, and gives the trust. Fails if the ceremony of this state is not finished, or another cluster's trust file is in
 /// the way.
-pub fn finish(config: &Config, paths: &Paths, state: &State, kept: Option<&Kept>) -> Result<Trust, Error> {
+pub fn finish(
+    config: &Config,
+    paths: &Paths,
+    state: &State,
+    kept: Option<&MemberSecrets>,
+) -> Result<Trust, Error> {
     let (_, trust) = state.transcript.check()?;
     let view = trust.view();
     if let Ok(bytes) = fs::read(&config.trust) {
@@ -37,7 +42,7 @@ pub fn finish(config: &Config, paths: &Paths, state: &State, kept: Option<&Kept>
     let own =
         view.member_by_name(&config.name).map(|(index, _)| view.constitution().commitment.share_key(index));
     // What was kept may be of an attempt or a log that others have not finished.
-    match kept.and_then(Kept::share).filter(|share| own == Some(share.public_share())) {
+    match kept.and_then(MemberSecrets::share).filter(|share| own == Some(share.public_share())) {
         Some(share) => {
             ShareFile::create(&config.share, view, &config.name, &share)?;
             if let Some(path) = &config.passphrase {
@@ -110,7 +115,7 @@ mod tests {
     }
 
     /// A finished ceremony, and what each member kept.
-    fn finished(world: &World) -> (State, Vec<Kept>) {
+    fn finished(world: &World) -> (State, Vec<MemberSecrets>) {
         let mut state = state(world, "ours");
         begin(&mut state, world);
         let kept = testing::finish(&mut state, world);

@@ -4,7 +4,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::Places;
+use fairpost_api::tls::ConcurrencyLimit;
 
 use crate::consensus;
 use crate::host::running_time;
@@ -20,13 +20,16 @@ pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// The trials of this node: so many for each that asks, and one about each thing. Clones are the same.
 #[derive(Clone)]
 pub struct ProbeSet<Who, What, const EACH: usize> {
-    pub(crate) places: Arc<Places<Who>>,
-    pub(crate) running: Arc<Places<What>>,
+    pub(crate) places: Arc<ConcurrencyLimit<Who>>,
+    pub(crate) running: Arc<ConcurrencyLimit<What>>,
 }
 
 impl<Who: Copy + Eq + Hash, What: Copy + Eq + Hash, const EACH: usize> Default for ProbeSet<Who, What, EACH> {
     fn default() -> Self {
-        Self { places: Places::new(EACH, usize::MAX), running: Places::new(1, usize::MAX) }
+        Self {
+            places: ConcurrencyLimit::new(EACH, usize::MAX),
+            running: ConcurrencyLimit::new(1, usize::MAX),
+        }
     }
 }
 

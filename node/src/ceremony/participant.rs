@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::ceremony::{Action, Ceremony, Kept, Lost, Transcript};
+use fairpost_proto::ceremony::{Action, Ceremony, MemberError, MemberSecrets, Transcript};
 use fairpost_proto::ids::Digest;
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -50,7 +50,7 @@ pub struct Options {
 pub struct CeremonyResult {
     pub state: State,
     /// What was kept, with the share if this member has one.
-    pub kept: Option<Kept>,
+    pub kept: Option<MemberSecrets>,
 }
 
 pub async fn take_part(options: Options) -> Result<CeremonyResult, Error> {
@@ -117,14 +117,14 @@ async fn act(options: Options) -> Result<CeremonyResult, Error> {
 async fn next(
     state: &State,
     identity: &Arc<SigningKey>,
-    kept: Option<&Kept>,
-) -> Result<Result<Vec<Action>, Lost>, Error> {
+    kept: Option<&MemberSecrets>,
+) -> Result<Result<Vec<Action>, MemberError>, Error> {
     let (ceremony, identity, kept) = (state.ceremony.clone(), Arc::clone(identity), kept.cloned());
     let asked = tokio::task::spawn_blocking(move || ceremony.next(&identity, kept.as_ref(), &mut OsRng));
     asked.await.map_err(|error| Error::Broken(error.to_string()))
 }
 
-fn keep(file: &state_file::StateFile, kept: Option<&Kept>) -> Result<(), Error> {
+fn keep(file: &state_file::StateFile, kept: Option<&MemberSecrets>) -> Result<(), Error> {
     tokio::task::block_in_place(|| kept.map_or_else(|| file.erase(), |kept| file.put(kept)))
 }
 

@@ -10,7 +10,7 @@ use fairpost_api::v1::{
     CeremonySuspectRequest, CeremonySuspectResponse, GetProgressRequest, GetTranscriptRequest, SubmitRequest,
     SubmitResponse, TranscriptPart,
 };
-use fairpost_proto::ceremony::{Message, Misdeed, Refusal, Step};
+use fairpost_proto::ceremony::{Message, Misbehavior, Refusal, Step};
 use fairpost_proto::proposal::Proposal;
 use fairpost_proto::suspicion;
 use futures::future::BoxFuture;
@@ -284,7 +284,7 @@ fn progress(log: &CeremonyMachine) -> CeremonyProgress {
     }
 }
 
-fn misdeed_of(proposal: &Proposal, misdeed: &Misdeed) -> CeremonyMisdeed {
+fn misdeed_of(proposal: &Proposal, misdeed: &Misbehavior) -> CeremonyMisdeed {
     CeremonyMisdeed {
         attempt: misdeed.attempt,
         member: name(proposal, misdeed.member),
@@ -327,7 +327,7 @@ mod tests {
         // As many as may be compromised among 64.
         let dealt_twice = |_| {
             let offence = Offence::Equivocation { kind: Kind::Dealing, first: dealing(), second: dealing() };
-            misdeed_of(&proposal, &Misdeed { attempt: 1, member: 3, offence })
+            misdeed_of(&proposal, &Misbehavior { attempt: 1, member: 3, offence })
         };
         let misdeeds = (0..21).map(dealt_twice).collect();
         let progress = CeremonyProgress { misdeeds, ..CeremonyProgress::default() };

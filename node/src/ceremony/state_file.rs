@@ -13,7 +13,7 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use fairpost_proto::ceremony::Kept;
+use fairpost_proto::ceremony::MemberSecrets;
 use zeroize::Zeroizing;
 
 use super::Error;
@@ -31,12 +31,12 @@ impl StateFile {
         Self(path)
     }
 
-    pub fn get(&self) -> Result<Option<Kept>, Error> {
+    pub fn get(&self) -> Result<Option<MemberSecrets>, Error> {
         self.get_with(None)
     }
 
     /// The same where it may be encrypted with this passphrase.
-    pub fn get_with(&self, passphrase: Option<&Passphrase>) -> Result<Option<Kept>, Error> {
+    pub fn get_with(&self, passphrase: Option<&Passphrase>) -> Result<Option<MemberSecrets>, Error> {
         if !self.0.exists() {
             return Ok(None);
         }
@@ -44,7 +44,7 @@ impl StateFile {
         if let Some(passphrase) = passphrase.filter(|_| Passphrase::is_encrypted(&bytes)) {
             bytes = passphrase.decrypt(&bytes).map_err(|source| self.unopened(source))?;
         }
-        Kept::parse(&bytes).map(Some).map_err(|source| Error::Kept { path: self.0.clone(), source })
+        MemberSecrets::parse(&bytes).map(Some).map_err(|source| Error::Kept { path: self.0.clone(), source })
     }
 
     pub fn is_encrypted(&self) -> bool {
@@ -52,12 +52,12 @@ impl StateFile {
     }
 
     /// Keeps this, synced, in the place of what was there, which stays if that fails.
-    pub fn put(&self, kept: &Kept) -> Result<(), Error> {
+    pub fn put(&self, kept: &MemberSecrets) -> Result<(), Error> {
         self.put_with(kept, None)
     }
 
     /// The same, encrypted if there is a passphrase.
-    pub fn put_with(&self, kept: &Kept, passphrase: Option<&Passphrase>) -> Result<(), Error> {
+    pub fn put_with(&self, kept: &MemberSecrets, passphrase: Option<&Passphrase>) -> Result<(), Error> {
         let mut bytes: Zeroizing<Vec<u8>> = kept.to_bytes();
         if let Some(passphrase) = passphrase {
             bytes = Zeroizing::new(passphrase.encrypt(&bytes).map_err(|source| self.unopened(source))?);
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    fn something() -> Kept {
+    fn something() -> MemberSecrets {
         let world = World::new();
         let mut state = state(&world, "kept");
         begin(&mut state, &world);

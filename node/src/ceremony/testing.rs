@@ -1,7 +1,7 @@
 //! In-memory key ceremonies for this module's tests.
 
 use fairpost_proto::approval::ApprovedProposal;
-use fairpost_proto::ceremony::{Action, Ceremony, Kept, Message, Transcript};
+use fairpost_proto::ceremony::{Action, Ceremony, MemberSecrets, Message, Transcript};
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::proposal::Proposal;
@@ -33,8 +33,8 @@ pub(crate) fn begin(state: &mut State, world: &World) -> Vec<u8> {
 }
 
 /// The attempt goes on to its end. Gives what each member kept.
-pub(super) fn finish(state: &mut State, world: &World) -> Vec<Kept> {
-    let mut kept: Vec<Option<Kept>> = vec![None; world.identities.len()];
+pub(super) fn finish(state: &mut State, world: &World) -> Vec<MemberSecrets> {
+    let mut kept: Vec<Option<MemberSecrets>> = vec![None; world.identities.len()];
     while state.ceremony.outcome().is_none_or(|outcome| outcome.token.is_none()) {
         for (key, kept) in world.identities.iter().zip(&mut kept) {
             for action in state.ceremony.next(key, kept.as_ref(), &mut OsRng).unwrap() {

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{Place, Places};
+use fairpost_api::tls::{ConcurrencyLimit, Slot};
 use fairpost_api::v1::TranscriptPart;
 use fairpost_proto::ids::KeyId;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -52,7 +52,7 @@ impl TranscriptSource {
 
 pub(super) struct TranscriptStreams {
     source: TranscriptSource,
-    places: Arc<Places<KeyId>>,
+    places: Arc<ConcurrencyLimit<KeyId>>,
 }
 
 impl TranscriptStreams {
@@ -61,7 +61,7 @@ impl TranscriptStreams {
             TranscriptSource::Log(_) => IN_MEMORY,
             TranscriptSource::File(_) => usize::MAX,
         };
-        Self { source, places: Places::new(EACH, all) }
+        Self { source, places: ConcurrencyLimit::new(EACH, all) }
     }
 
     /// The parts, for this caller.
@@ -85,7 +85,7 @@ impl TranscriptStreams {
 
 struct Reading {
     source: Box<dyn Read + Send>,
-    _place: Place<KeyId>,
+    _place: Slot<KeyId>,
 }
 
 impl Reading {

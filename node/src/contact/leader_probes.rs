@@ -29,7 +29,7 @@ use std::time::Duration;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, SuspectRequest};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::level::Level;
@@ -59,7 +59,7 @@ impl LeaderProbes {
         &self,
         contact: &RequestCoordinator,
         exchange: ExchangeId,
-        demand: &Demand,
+        demand: &PartyCommand,
         timer: Timer,
         followed: Option<(u64, u64)>,
     ) {
@@ -87,7 +87,7 @@ impl LeaderProbes {
         &self,
         contact: &RequestCoordinator,
         member: u16,
-        demand: Demand,
+        demand: PartyCommand,
     ) -> Result<(), evidence::Error> {
         let view = &contact.view;
         let exchange = check(contact.ledger.level(view), view, &demand, clock::now())?;
@@ -108,7 +108,7 @@ impl LeaderProbes {
         &self,
         contact: &RequestCoordinator,
         member: u16,
-        (exchange, demand): (ExchangeId, Demand),
+        (exchange, demand): (ExchangeId, PartyCommand),
         (timer, waited): (Timer, Duration),
         ask: impl Future<Output = ()> + Send + 'static,
     ) {
@@ -139,7 +139,7 @@ impl LeaderProbes {
 }
 
 /// Hands the command in until it is refused for a reason, or this epoch takes it no more.
-async fn submit_with_retry(contact: &RequestCoordinator, demand: &Demand) {
+async fn submit_with_retry(contact: &RequestCoordinator, demand: &PartyCommand) {
     let command = Command::Party(demand.clone());
     while !contact.ledger.tenure().rejects(&demand.nro) {
         match contact.submit_command(&command).await {
@@ -160,7 +160,7 @@ pub(super) fn settles(
     level: Level,
     view: &View,
     result: &CommandResult,
-    demand: &Demand,
+    demand: &PartyCommand,
     now: Timestamp,
 ) -> bool {
     let Ok(nro) = Signed::<Nro>::parse(&demand.nro) else { return true };
@@ -179,7 +179,12 @@ pub(super) fn settles(
 }
 
 /// The exchange that the command is about, if all that was signed for it holds.
-fn check(level: Level, view: &View, demand: &Demand, at: Timestamp) -> Result<ExchangeId, evidence::Error> {
+fn check(
+    level: Level,
+    view: &View,
+    demand: &PartyCommand,
+    at: Timestamp,
+) -> Result<ExchangeId, evidence::Error> {
     let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
     Ok(evidence::check_at(level, view, demand.verdict, nro, evidence, at)?.exchange)
 }
@@ -200,7 +205,7 @@ mod tests {
         let world = World::new();
         let parameters = world.view.parameters();
         let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
-        let says = |kind: Kind, demand: &Demand, now| {
+        let says = |kind: Kind, demand: &PartyCommand, now| {
             let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
             settles(Level::NEWEST, &world.view, &result, demand, after(now))
         };

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use fairpost_api::v1::CommandResult;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::level::Level;
@@ -140,7 +140,7 @@ impl RequestCoordinator {
         admitted: &VerifiedRequest,
         verdict: Verdict,
         evidence: Option<Vec<u8>>,
-    ) -> Result<Demand, Status> {
+    ) -> Result<PartyCommand, Status> {
         let (level, nro) = (self.ledger.level(&self.view), &admitted.nro);
         evidence::check_evidence_at(level, &self.view, verdict, nro, evidence.as_deref(), admitted.now)
             .map_err(|fault| error::evidence("evidence", &fault))?;
@@ -151,14 +151,14 @@ impl RequestCoordinator {
                 format!("certificate {certificate} was revoked: new requests that rely on it are rejected");
             return Err(error::bad_field("evidence", "certificate", message));
         }
-        Ok(Demand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
+        Ok(PartyCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
     }
 
     /// Brings about a verdict, for which [`Self::demand`] found the evidence to hold, or finds the one that stands.
     pub async fn decide(
         &self,
         admitted: &VerifiedRequest,
-        demand: &Demand,
+        demand: &PartyCommand,
     ) -> Result<(Exchange, VerifiedToken), Status> {
         if self.stands(&admitted.exchange)? {
             return self.finish(&admitted.exchange).await;
@@ -212,7 +212,7 @@ impl RequestCoordinator {
     }
 
     /// Rejects a receipt here that every node would reject later, and keeps when a late one was first seen.
-    pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &Demand) -> Result<(), Status> {
+    pub async fn check_time(&self, admitted: &VerifiedRequest, demand: &PartyCommand) -> Result<(), Status> {
         if demand.verdict != Verdict::Released {
             return Ok(());
         }
@@ -239,7 +239,7 @@ impl RequestCoordinator {
 
     /// Has a command ordered, by whoever leads, until the ledger has decided on it, or has a verdict on `exchange`.
     /// Takes as long as it takes.
-    async fn order(&self, exchange: Option<&ExchangeId>, demand: &Demand) -> Result<(), Status> {
+    async fn order(&self, exchange: Option<&ExchangeId>, demand: &PartyCommand) -> Result<(), Status> {
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
         loop {
             // Only the leader's answer may have been lost.
@@ -282,7 +282,7 @@ impl RequestCoordinator {
     }
 
     /// Whether what a leader says became of a command is an end of it, as far as this node can tell.
-    pub(super) fn settles(&self, result: &CommandResult, demand: &Demand) -> bool {
+    pub(super) fn settles(&self, result: &CommandResult, demand: &PartyCommand) -> bool {
         // It may have been revoked since this node took the command.
         let nro = Signed::<Nro>::parse(&demand.nro).ok();
         let revoked =
@@ -368,7 +368,7 @@ impl LeaderAccess for RequestCoordinator {
 }
 
 impl Resubmitter for RequestCoordinator {
-    fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>> {
+    fn bring_in(&self, demand: PartyCommand) -> BoxFuture<'static, Result<(), String>> {
         let contact = self.clone();
         Box::pin(async move {
             let ordered = Self::order(&contact, None, &demand).await;

@@ -13,7 +13,9 @@ use std::sync::Arc;
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::PendingChange;
 use fairpost_proto::armor;
-use fairpost_proto::ceremony::{Action, Kept, NewShares, Resharing, ResharingTranscript, TranscriptError};
+use fairpost_proto::ceremony::{
+    Action, MemberSecrets, NewShares, Resharing, ResharingTranscript, TranscriptError,
+};
 use fairpost_proto::change::{self, ApprovedChange};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold::Share;
@@ -186,7 +188,7 @@ struct Inner {
     share: Option<ShareFile>,
     passphrase: Mutex<Option<Passphrase>>,
     file: state_file::StateFile,
-    kept: Mutex<Option<Kept>>,
+    kept: Mutex<Option<MemberSecrets>>,
     /// When an operator last worked on the change here.
     last_step: Mutex<Timestamp>,
 }

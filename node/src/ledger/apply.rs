@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use fairpost_proto::entry::{Command, Demand, Entry, Opening};
+use fairpost_proto::entry::{Command, Entry, Opening, PartyCommand};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -163,7 +163,7 @@ struct Batch<'a, E> {
 }
 
 impl<E: Exchanges> Batch<'_, E> {
-    fn decide(&mut self, demand: &Demand) -> Result<Outcome, E::Error> {
+    fn decide(&mut self, demand: &PartyCommand) -> Result<Outcome, E::Error> {
         let time = self.state.time;
         let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
         let checked = match evidence::check_at(self.level, self.view, demand.verdict, nro, evidence, time) {

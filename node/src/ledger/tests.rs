@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 
-use fairpost_proto::entry::{Command, Demand, Entry};
+use fairpost_proto::entry::{Command, Entry, PartyCommand};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::level::Level;
@@ -134,8 +134,8 @@ fn forged_commands_change_nothing() {
     if let Some(last) = forged.evidence.as_mut().and_then(|evidence| evidence.last_mut()) {
         *last ^= 1;
     }
-    let as_receipt = |verdict| Demand { verdict: Verdict::Released, ..world.command(1, verdict) };
-    let swapped = Demand { evidence: world.command(2, Verdict::Released).evidence, ..good.clone() };
+    let as_receipt = |verdict| PartyCommand { verdict: Verdict::Released, ..world.command(1, verdict) };
+    let swapped = PartyCommand { evidence: world.command(2, Verdict::Released).evidence, ..good.clone() };
     for bad in [
         forged,
         as_receipt(Verdict::Refused),
@@ -428,7 +428,7 @@ proptest! {
         let mut first: HashMap<ExchangeId, Verdict> = HashMap::new();
         for (commands, step) in batches {
             time += step;
-            let commands: Vec<Demand> = commands
+            let commands: Vec<PartyCommand> = commands
                 .into_iter()
                 .map(|(number, verdict)| world.command(number, Verdict::ALL[verdict]))
                 .collect();

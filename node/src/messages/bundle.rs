@@ -33,7 +33,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::ids::{Digest, KeyId};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::round::Acknowledgement;
@@ -65,7 +65,7 @@ pub enum Error {
 #[derive(Clone, Debug)]
 pub struct CertificateBundle {
     certificate: Certificate,
-    demand: Demand,
+    demand: PartyCommand,
     acknowledgements: Vec<Signed<Acknowledgement>>,
 }
 
@@ -111,7 +111,7 @@ impl CertificateBundle {
         evidence: Option<Vec<u8>>,
         acknowledgements: Vec<Signed<Acknowledgement>>,
     ) -> Self {
-        let demand = Demand { verdict: certificate.leaf().verdict, nro, evidence };
+        let demand = PartyCommand { verdict: certificate.leaf().verdict, nro, evidence };
         Self { certificate, demand, acknowledgements }
     }
 
@@ -124,7 +124,7 @@ impl CertificateBundle {
     }
 
     /// The NRO and the evidence that the leaf names.
-    pub const fn demand(&self) -> &Demand {
+    pub const fn demand(&self) -> &PartyCommand {
         &self.demand
     }
 

@@ -5,7 +5,7 @@ pub mod bundle;
 pub mod signer;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::round::Statement;
 use fairpost_proto::threshold::{Share, Token};
@@ -57,5 +57,5 @@ pub struct TokenCopy {
 #[derive(Clone, Debug)]
 pub struct StatementReply {
     pub statement: Signed<Statement>,
-    pub evidence: Vec<Demand>,
+    pub evidence: Vec<PartyCommand>,
 }

@@ -19,7 +19,7 @@
 use std::collections::BTreeMap;
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, Beginning, Landmark};
+use fairpost_proto::era::{self, EraOrigin, LedgerPoint};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::view::View;
 use tracing::warn;
@@ -73,12 +73,12 @@ pub struct ResetContext<'a> {
 /// # Errors
 ///
 /// If the disk fails, or what it says is damaged.
-pub async fn resume(parts: &ResetContext<'_>) -> Result<Option<Beginning>, Error> {
+pub async fn resume(parts: &ResetContext<'_>) -> Result<Option<EraOrigin>, Error> {
     resume_by(fork::STEP, parts).await
 }
 
 /// The same, undoing about `most` bytes at a time.
-pub(crate) async fn resume_by(most: usize, parts: &ResetContext<'_>) -> Result<Option<Beginning>, Error> {
+pub(crate) async fn resume_by(most: usize, parts: &ResetContext<'_>) -> Result<Option<EraOrigin>, Error> {
     if let Some(start) = parts.log.planned_era()? {
         let beginning = read(parts.view, &start)?;
         begin(most, start, &beginning, parts).await?;
@@ -86,14 +86,14 @@ pub(crate) async fn resume_by(most: usize, parts: &ResetContext<'_>) -> Result<O
     parts.log.era_start()?.map(|start| read(parts.view, &start)).transpose()
 }
 
-fn read(view: &View, start: &[u8]) -> Result<Beginning, Error> {
+fn read(view: &View, start: &[u8]) -> Result<EraOrigin, Error> {
     Ok(era::check(view, &Signed::parse(start)?)?)
 }
 
 async fn begin(
     most: usize,
     start: Vec<u8>,
-    beginning: &Beginning,
+    beginning: &EraOrigin,
     parts: &ResetContext<'_>,
 ) -> Result<(), Error> {
     let ResetContext { view, ledger, log, witness, voters } = parts;
@@ -135,8 +135,8 @@ pub(super) fn progressed_since_reset(parts: &ResetContext<'_>) -> Result<bool, E
 }
 
 /// The entry behind which an era begins.
-pub fn first(beginning: &Beginning) -> Landmark {
-    let none = Landmark { sequence: 0, history: State::empty().history };
+pub fn first(beginning: &EraOrigin) -> LedgerPoint {
+    let none = LedgerPoint { sequence: 0, history: State::empty().history };
     beginning.landmarks.first().copied().unwrap_or(none)
 }
 
@@ -145,15 +145,15 @@ pub fn first(beginning: &Beginning) -> Landmark {
 /// # Errors
 ///
 /// If a member's name is longer than any is.
-pub fn agreed(beginning: &Beginning) -> Result<ClaimedPosition, CodecError> {
-    let Landmark { sequence, history } = first(beginning);
+pub fn agreed(beginning: &EraOrigin) -> Result<ClaimedPosition, CodecError> {
+    let LedgerPoint { sequence, history } = first(beginning);
     let position = ResetPosition::new(beginning.era, true, BTreeMap::new())?.position;
     Ok(ClaimedPosition { position, sequence, history })
 }
 
 /// The last landmark that this ledger has, too.
-fn common(ledger: &Ledger, beginning: &Beginning) -> Result<u64, Error> {
-    for Landmark { sequence, history } in &beginning.landmarks {
+fn common(ledger: &Ledger, beginning: &EraOrigin) -> Result<u64, Error> {
+    for LedgerPoint { sequence, history } in &beginning.landmarks {
         if self::history(ledger, *sequence)? == Some(*history) {
             return Ok(*sequence);
         }

@@ -31,7 +31,7 @@
 //! - The log is not purged beyond the last checkpoint (`server::WitnessLogReader`).
 //! - The cluster's guarantees rest on votes, certificates and the witness stores. Truncation breaks Raft's rule that
 //!   acknowledged entries are kept. But anything lost was either never certified, or is certified, with its evidence,
-//!   on other honest members. docs/threat-model.md describes the cases that truncation does not repair.
+//!   on other honest members. docs/attacks.md describes the cases that truncation does not repair.
 //!
 //! # Guarantees
 //!
@@ -57,7 +57,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Demand, Entry};
+use fairpost_proto::entry::{Command, Entry, PartyCommand};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::Round;
@@ -259,7 +259,7 @@ pub(crate) async fn truncate_fork_in_steps(
 /// Takes what was left through the cluster.
 pub trait Resubmitter: Clone + Send + Sync + 'static {
     /// Has it ordered, as whoever leads says; it takes as long as it takes. The error says why it will never be.
-    fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>>;
+    fn bring_in(&self, demand: PartyCommand) -> BoxFuture<'static, Result<(), String>>;
     /// Waits until an exchange with this deadline can expire, whoever leads.
     fn due(&self, deadline: Timestamp) -> BoxFuture<'static, ()>;
     /// Tries once to have a command ordered, as whoever leads says. The error says why it was not, for the log.
@@ -357,7 +357,7 @@ async fn take(
 /// Hands in the first evidence that there is for an exchange.
 async fn bring_in(
     exchange: ExchangeId,
-    demand: Demand,
+    demand: PartyCommand,
     ledger: &Ledger,
     orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
@@ -386,7 +386,7 @@ async fn expire(
     ledger: &Ledger,
     orders: &impl Resubmitter,
 ) -> Result<Option<Turn>, Error> {
-    let demand = Demand { verdict: Verdict::Expired, nro, evidence: None };
+    let demand = PartyCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => info!(%exchange, "an exchange from the truncated fork has expired"),
         Handed::Missing => {
@@ -412,7 +412,7 @@ enum Handed {
 /// Hands a demand in once. Where the leader lies, or does not answer, that ends all the same: others wait for this place.
 async fn order(
     exchange: &ExchangeId,
-    demand: Demand,
+    demand: PartyCommand,
     ledger: &Ledger,
     orders: &impl Resubmitter,
 ) -> Result<Handed, Error> {

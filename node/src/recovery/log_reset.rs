@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 use ed25519_dalek::SigningKey;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, Beginning, Call, EraId, LANDMARKS, Landmark};
+use fairpost_proto::era::{self, Call, EraId, EraOrigin, LANDMARKS, LedgerPoint};
 use fairpost_proto::level::Level;
 use fairpost_proto::view::View;
 use futures::future::join_all;
@@ -98,7 +98,7 @@ pub struct Options {
     /// Whether the disk has room for new exchanges.
     pub has_room: Box<dyn Fn() -> bool + Send + Sync>,
     /// How the era that runs has begun; none: it is the first.
-    pub beginning: Option<Beginning>,
+    pub beginning: Option<EraOrigin>,
     /// Hears that this node is to start again for another era.
     pub begins: watch::Sender<bool>,
 }
@@ -295,7 +295,7 @@ impl Handle {
     }
 
     /// The last entry that is vouched for, and some before it, each further back.
-    fn landmarks(&self) -> Result<Vec<Landmark>, Problem> {
+    fn landmarks(&self) -> Result<Vec<LedgerPoint>, Problem> {
         let Options { ledger, witness, .. } = &self.0.options;
         let last = witness.checkpoint().min(ledger.last());
         let places = std::iter::once(0).chain((0..u64::BITS).map(|power| 1_u64 << power));
@@ -303,7 +303,7 @@ impl Handle {
         let mut landmarks = Vec::new();
         for sequence in places.take(LANDMARKS) {
             if let Some(history) = history(ledger, sequence)? {
-                landmarks.push(Landmark { sequence, history });
+                landmarks.push(LedgerPoint { sequence, history });
             }
         }
         Ok(landmarks)
@@ -313,7 +313,7 @@ impl Handle {
     async fn start(&self, now: Instant) -> Result<(), Problem> {
         let Options { index, identity, ledger, .. } = &self.0.options;
         let Some((own, _)) = self.0.own.lock().clone() else { return Ok(()) };
-        let has = |landmark: &Landmark| {
+        let has = |landmark: &LedgerPoint| {
             history(ledger, landmark.sequence).is_ok_and(|history| history == Some(landmark.history))
         };
         let Some(start) = self.0.calls.lock().start(&own, has, now) else { return Ok(()) };

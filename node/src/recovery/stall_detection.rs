@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed;
-use fairpost_proto::era::{self, Beginning, Call, EraId, LAST, Landmark, Start};
+use fairpost_proto::era::{self, Call, EraId, EraOrigin, LAST, LedgerPoint, Start};
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::view::View;
 
@@ -188,7 +188,7 @@ impl ResetVotes {
     pub(super) fn start(
         &self,
         own: &Signed<Call>,
-        has: impl Fn(&Landmark) -> bool,
+        has: impl Fn(&LedgerPoint) -> bool,
         now: Instant,
     ) -> Option<Start> {
         let (number, since) = self.wanted;
@@ -230,7 +230,7 @@ impl ResetVotes {
     pub(super) fn begins(
         &mut self,
         from: u16,
-        beginning: &Beginning,
+        beginning: &EraOrigin,
         vouched: u64,
         clock: Timestamp,
     ) -> bool {
@@ -251,8 +251,8 @@ mod tests {
     use super::*;
     use crate::testing::{World, after};
 
-    fn landmark(sequence: u64, kind: u8) -> Landmark {
-        Landmark { sequence, history: Digest::new([kind; 32]) }
+    fn landmark(sequence: u64, kind: u8) -> LedgerPoint {
+        LedgerPoint { sequence, history: Digest::new([kind; 32]) }
     }
 
     struct Members {
@@ -269,19 +269,19 @@ mod tests {
             ResetVotes::new(Arc::new(self.world.view.clone()), own, 0)
         }
 
-        fn call(&self, member: u16, number: u32, last: Landmark) -> Signed<Call> {
+        fn call(&self, member: u16, number: u32, last: LedgerPoint) -> Signed<Call> {
             let era = EraId::new(&self.world.view, number);
             let call = Call { era, clock: after(0), landmarks: vec![last] };
             let member = usize::from(member);
             Signed::sign(call, self.world.key(member), &self.world.identities[member])
         }
 
-        fn says(&self, calls: &mut ResetVotes, member: u16, number: u32, last: Landmark) {
+        fn says(&self, calls: &mut ResetVotes, member: u16, number: u32, last: LedgerPoint) {
             calls.hear(member, self.call(member, number, last), after(1), self.now);
         }
 
         /// The start that this member makes, as the others read it.
-        fn start(&self, calls: &ResetVotes, own: &Signed<Call>, later: Duration) -> Option<Beginning> {
+        fn start(&self, calls: &ResetVotes, own: &Signed<Call>, later: Duration) -> Option<EraOrigin> {
             let here = own.payload().landmarks[0];
             let start = calls.start(own, |landmark| landmark.sequence <= here.sequence, self.now + later)?;
             let member = usize::from(calls.own);
@@ -417,7 +417,7 @@ mod tests {
         assert!(calls.is_called(members.now));
         assert!(!calls.is_called(members.now + Duration::from_secs(61)));
 
-        let beginning = |era| Beginning { era, landmarks: vec![landmark(8, 1)], called: after(0) };
+        let beginning = |era| EraOrigin { era, landmarks: vec![landmark(8, 1)], called: after(0) };
         assert!(calls.begins(1, &beginning(1), 8, after(1)));
         assert!(!calls.begins(1, &beginning(1), 9, after(1)), "this node is further");
         assert!(!calls.begins(1, &beginning(1), 8, after(3600)), "called for long ago");

@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence_log::{Entry, Kept, Record, Unparsed, VerdictRecord};
+use fairpost_proto::evidence_log::{Entry, LeafRecord, RawLeafRecord, Record, VerdictRecord};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::merkle::Frontier;
 use fairpost_proto::round::Acknowledgement;
@@ -61,7 +61,7 @@ pub struct LoggedEntry {
     pub kept: Vec<StoredLeaf>,
 }
 
-/// A [`Kept`] whose token is not parsed: that takes longer than all the rest.
+/// A [`LeafRecord`] whose token is not parsed: that takes longer than all the rest.
 #[derive(Clone, Debug)]
 pub struct StoredLeaf {
     pub nro: Option<Vec<u8>>,
@@ -71,8 +71,8 @@ pub struct StoredLeaf {
     pub acknowledgements: Vec<Signed<Acknowledgement>>,
 }
 
-impl From<Kept> for StoredLeaf {
-    fn from(Kept { nro, evidence, dropped, token, acknowledgements, .. }: Kept) -> Self {
+impl From<LeafRecord> for StoredLeaf {
+    fn from(LeafRecord { nro, evidence, dropped, token, acknowledgements, .. }: LeafRecord) -> Self {
         Self { nro, evidence, dropped, token: token.map(|token| token.to_bytes()), acknowledgements }
     }
 }
@@ -83,7 +83,7 @@ impl StoredLeaf {
         let Self { nro, evidence, dropped, token, acknowledgements } = self;
         let (nro, evidence) = (nro.as_deref(), evidence.as_deref());
         let token = token.as_ref().map(<[u8; Token::SIZE]>::as_slice);
-        Unparsed { index, nro, evidence, dropped: *dropped, token, acknowledgements }.to_bytes()
+        RawLeafRecord { index, nro, evidence, dropped: *dropped, token, acknowledgements }.to_bytes()
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, cbor::Error> {

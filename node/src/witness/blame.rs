@@ -37,7 +37,7 @@ use fairpost_proto::cbor::Writer;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::entry::{Command, Head};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::misconduct::{self, Act, Culprit, Misconduct};
+use fairpost_proto::misconduct::{self, Culprit, Equivocation, Misconduct};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::Vote;
@@ -331,7 +331,7 @@ impl Handle {
     pub fn votes(&self, both: [Signed<Vote>; 2]) {
         let [first, second] = both.each_ref().map(Signed::payload);
         if first.log_size == second.log_size && first.log_root != second.log_root {
-            self.convict(Act::Roots(Box::new(both)));
+            self.convict(Equivocation::Roots(Box::new(both)));
             return;
         }
         let signer = *both[0].signer();
@@ -351,28 +351,28 @@ impl Handle {
     }
 
     pub fn entries(&self, both: [Signed<Head>; 2]) {
-        self.convict(Act::Entries(Box::new(both)));
+        self.convict(Equivocation::Entries(Box::new(both)));
     }
 
     /// Keeps the proof of an act, if it is one: whoever is convicted by it is blamed. Gives whether it was new.
-    pub fn convict(&self, act: Act) -> bool {
+    pub fn convict(&self, act: Equivocation) -> bool {
         let (kind, signer, place) = match &act {
-            Act::Leaves(both) => {
+            Equivocation::Leaves(both) => {
                 let [first, _] = &**both;
                 let leaf = &first.leaf;
                 (Kind::Leaves, *first.vote.signer(), format!("{} {}", leaf.exchange, leaf.round))
             }
-            Act::Roots(both) => {
+            Equivocation::Roots(both) => {
                 let [first, _] = &**both;
                 (Kind::Roots, *first.signer(), first.payload().log_size.to_string())
             }
-            Act::Entries(both) => {
+            Equivocation::Entries(both) => {
                 let [first, _] = &**both;
                 let head = first.payload();
                 (Kind::Entries, *first.signer(), format!("{} {}", head.term, head.sequence))
             }
             // That a quorum lies names nobody.
-            Act::Tokens(_) => return false,
+            Equivocation::Tokens(_) => return false,
         };
         if self.0.state.lock().places.all.contains(&place_of(kind, &signer, &place)) {
             return false;

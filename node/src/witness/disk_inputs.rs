@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::entry::{Demand, Entry};
+use fairpost_proto::entry::{Entry, PartyCommand};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::level::Level;
@@ -202,7 +202,7 @@ impl EngineInputs for DiskInputs {
         Ok(self.store.receipt(exchange)?)
     }
 
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Error> {
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
         let mut evidence = self.store.left(exchange)?;
         evidence.extend(self.store.bundle_evidence(exchange)?);
         Ok(evidence)

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::level::Level;
-use fairpost_proto::misconduct::{Act, Voted};
+use fairpost_proto::misconduct::{Equivocation, LeafVote};
 use fairpost_proto::round::{Acknowledgement, Statement};
 use fairpost_proto::threshold::{Message, Share};
 use fairpost_proto::view::View;
@@ -293,9 +293,9 @@ impl Handle {
         }
         let held = self.0.engine(|engine| engine.voted(&ours.into()))?;
         for (vote, proof) in certificate.proved_votes() {
-            let other = Voted { leaf: *theirs, vote: vote.clone(), proof: proof.clone() };
+            let other = LeafVote { leaf: *theirs, vote: vote.clone(), proof: proof.clone() };
             if let Some(held) = held.iter().find(|held| held.vote.signer() == vote.signer()) {
-                self.0.blame.convict(Act::Leaves(Box::new([held.clone(), other])));
+                self.0.blame.convict(Equivocation::Leaves(Box::new([held.clone(), other])));
             }
         }
         Ok(())
@@ -422,7 +422,7 @@ impl Handle {
         Ok(ledger.token(exchange, last.verdict)?.map(|token| (last.verdict, token)))
     }
 
-    pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Error> {
+    pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
         self.0.past.evidence(exchange)
     }
 
@@ -513,7 +513,8 @@ impl Handle {
         });
         // It stands nowhere in the own log.
         let (sequence, place, dropped) = (0, 0, None);
-        let shown = |Demand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
+        let shown =
+            |PartyCommand { nro, evidence, .. }| Exchange { leaf, sequence, place, nro, evidence, dropped };
         Ok(named.map(|demand| (shown(demand), certificate)))
     }
 

@@ -1,6 +1,6 @@
 //! The witness's persistent records: [`super::store`] reads and writes them, and `engine` decides by them.
 
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::vote::Certificate;
@@ -146,5 +146,5 @@ pub struct UndecidedState {
     pub certificate: Option<Certificate>,
     /// When it first saw a receipt.
     pub receipt: Option<Timestamp>,
-    pub evidence: Vec<Demand>,
+    pub evidence: Vec<PartyCommand>,
 }

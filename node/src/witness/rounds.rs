@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Demand, Opening};
+use fairpost_proto::entry::{Command, Opening, PartyCommand};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -270,7 +270,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
 pub struct CollectedStatements {
     /// Statements that hold, by their authors' indices.
     statements: BTreeMap<u16, Signed<Statement>>,
-    evidence: Vec<Demand>,
+    evidence: Vec<PartyCommand>,
 }
 
 impl CollectedStatements {
@@ -377,7 +377,7 @@ fn openings(
     view: &View,
     exchange: ExchangeId,
     set: &[&Signed<Statement>],
-    evidence: &[Demand],
+    evidence: &[PartyCommand],
 ) -> Vec<Opening> {
     let mut nros: Vec<(&[u8], Timestamp)> = Vec::new();
     for demand in evidence {
@@ -397,7 +397,7 @@ fn openings(
         };
         let of = |verdict: Verdict| {
             let mut found = evidence.iter().filter(|demand| demand.nro == nro && demand.verdict == verdict);
-            let counts = |demand: &&Demand| {
+            let counts = |demand: &&PartyCommand| {
                 let evidence = demand.evidence.as_deref();
                 let named = |leaf: Leaf| leaf.verdict != verdict || leaf.evidence == evidence.map(Digest::of);
                 certified.is_none_or(named)
@@ -436,7 +436,7 @@ mod tests {
     ) -> CollectedStatements {
         let mut collected = CollectedStatements::default();
         let exchange = world.exchange(1);
-        let evidence: Vec<Demand> = verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
+        let evidence: Vec<PartyCommand> = verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
         for statement in statements {
             let answer = StatementReply { statement, evidence: evidence.clone() };
             collected.add(&world.view, exchange, Round::new(2).unwrap(), answer).unwrap();
@@ -502,7 +502,7 @@ mod tests {
         let (exchange, round) = (world.exchange(1), Round::new(2).unwrap());
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
-            let lie = Demand { evidence: world.command(2, verdict).evidence, ..real.clone() };
+            let lie = PartyCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
             let mut collected = CollectedStatements::default();
             for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
                 let statement = world.statement(member, (1, 2), after(20), |statement| {
@@ -558,7 +558,7 @@ mod tests {
         let exchange = world.exchange(1);
         let mut collected = CollectedStatements::default();
         for member in 0..2_usize {
-            let demand = |number: usize| Demand {
+            let demand = |number: usize| PartyCommand {
                 verdict: Verdict::Withdrawn,
                 nro: member.to_be_bytes().to_vec(),
                 evidence: Some(number.to_be_bytes().to_vec()),
@@ -577,7 +577,7 @@ mod tests {
     fn a_receipt_alone_states_no_ceased_refusal() {
         let world = World::with_recipient_until(15);
         let refusal = [world.command(1, Verdict::Refused)];
-        let outlook = |known: &[Demand], clock| {
+        let outlook = |known: &[PartyCommand], clock| {
             let found = (false, Some(after(12)));
             DecisionGrounds::of(Level::NEWEST, &world.view, after(LIFETIME), known, found, after(clock))
         };
@@ -614,7 +614,7 @@ mod tests {
             for (member, (seen, clock, is_refused)) in honest.into_iter().enumerate() {
                 // Nobody has seen what is to come, nor states a receipt that did not hold.
                 let seen = seen.filter(|seen| *seen <= clock && held(*seen));
-                let known: Vec<Demand> = is_refused.then(|| refusal.clone()).into_iter().collect();
+                let known: Vec<PartyCommand> = is_refused.then(|| refusal.clone()).into_iter().collect();
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
                     let outlook =

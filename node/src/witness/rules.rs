@@ -1,6 +1,6 @@
 //! The safety rules for what an honest server signs. Pure: no clock, disk or network.
 
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -293,7 +293,7 @@ impl DecisionGrounds {
         level: Level,
         view: &View,
         expires: Timestamp,
-        evidence: &[Demand],
+        evidence: &[PartyCommand],
         (certified, receipt): (bool, Option<Timestamp>),
         clock: Timestamp,
     ) -> Self {

@@ -17,7 +17,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle::{self, InclusionProof};
-use fairpost_proto::misconduct::Voted;
+use fairpost_proto::misconduct::LeafVote;
 use fairpost_proto::round::Acknowledgement;
 use fairpost_proto::view::View;
 use fairpost_proto::vote::{Certificate, Vote};
@@ -403,13 +403,13 @@ impl Tally {
     }
 
     /// The votes for the leaf at `place`, each with the proof that its ballot has the leaf.
-    pub fn voted(&self, place: usize) -> Vec<Voted> {
+    pub fn voted(&self, place: usize) -> Vec<LeafVote> {
         let Some(leaf) = self.block.leaves.get(place) else { return Vec::new() };
         let for_it = self.votes.values().filter(|counted| counted.leaves.contains(place));
         let voted = for_it.filter_map(|counted| {
             let index = (0..place).filter(|before| counted.leaves.contains(*before)).count();
             let proof = merkle::inclusion(&self.ballot(&counted.leaves), index as u64).ok()?;
-            Some(Voted { leaf: *leaf, vote: counted.vote.clone(), proof })
+            Some(LeafVote { leaf: *leaf, vote: counted.vote.clone(), proof })
         });
         voted.collect()
     }

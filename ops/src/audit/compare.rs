@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fairpost_proto::ids::{Digest, KeyId};
-use fairpost_proto::misconduct::{self, Act, Conviction, Culprit, Misconduct};
+use fairpost_proto::misconduct::{self, Culprit, Equivocation, Misconduct, VerifiedMisconduct};
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
@@ -64,12 +64,12 @@ pub struct ProvenMisconduct {
 impl ProvenMisconduct {
     /// If this proof convicts somebody by the trust file at hand.
     pub fn of(trust: &Trust, proof: &Misconduct, found_in: &str) -> Option<Self> {
-        let Conviction { culprit, subject, first, second } = misconduct::verify(proof, trust).ok()?;
+        let VerifiedMisconduct { culprit, subject, first, second } = misconduct::verify(proof, trust).ok()?;
         let kind = match &proof.act {
-            Act::Leaves(_) => "leaves",
-            Act::Roots(_) => "roots",
-            Act::Entries(_) => "entries",
-            Act::Tokens(_) => "tokens",
+            Equivocation::Leaves(_) => "leaves",
+            Equivocation::Roots(_) => "roots",
+            Equivocation::Entries(_) => "entries",
+            Equivocation::Tokens(_) => "tokens",
         };
         let name = match &culprit {
             Culprit::Member { name, .. } => name.clone(),
@@ -218,7 +218,7 @@ impl<'t> Comparison<'t> {
         LogDivergence { sequence, index, groups: groups.collect() }
     }
 
-    fn convict(&mut self, act: Act) {
+    fn convict(&mut self, act: Equivocation) {
         let proof = Misconduct::new(self.trust.clone(), act);
         if let Some(convicted) = ProvenMisconduct::of(self.trust, &proof, "the logs") {
             add(&mut self.compared.convicted, convicted);

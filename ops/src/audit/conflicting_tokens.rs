@@ -8,7 +8,7 @@ use std::path::Path;
 use fairpost_proto::evidence_log::{EncodedToken, Reader, Record};
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::leaf::Leaf;
-use fairpost_proto::misconduct::{Act, Signature};
+use fairpost_proto::misconduct::{Equivocation, Signature};
 use fairpost_proto::threshold::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::check_token;
@@ -38,7 +38,7 @@ impl Decided {
         &self,
         trust: &Trust,
         sources: impl Iterator<Item = &'s AuditInput>,
-    ) -> Option<Act> {
+    ) -> Option<Equivocation> {
         if self.twice.is_empty() {
             return None;
         }
@@ -58,7 +58,7 @@ impl Decided {
             }
         };
         sources.for_each(|source| each_token(&source.path, &mut take));
-        both.map(|both| Act::Tokens(Box::new(both)))
+        both.map(|both| Equivocation::Tokens(Box::new(both)))
     }
 }
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufReader};
 use std::sync::Arc;
 
-use fairpost_proto::evidence_log::{self, Entry, Header, Reader, Record, Refused, Tokens, Verifier};
+use fairpost_proto::evidence_log::{self, Entry, Header, InvalidToken, Reader, Record, Tokens, Verifier};
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
@@ -124,7 +124,7 @@ impl<'t> LogReader<'t> {
         }
     }
 
-    pub(super) fn refuse(&mut self, refused: &Refused) {
+    pub(super) fn refuse(&mut self, refused: &InvalidToken) {
         if let Some((_, verifier)) = &mut self.reading {
             verifier.refuse(refused);
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ed25519_dalek::SigningKey;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence_log::{Ballot, Entry, Header, Kept, VerdictRecord, Writer};
+use fairpost_proto::evidence_log::{Ballot, Entry, Header, LeafRecord, VerdictRecord, Writer};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle::{self, Frontier};
@@ -71,7 +71,7 @@ fn written_with(
         for (leaf, index) in entry.leaves.iter().zip(entry.first()..) {
             let dropped = Some(leaf.time.plus(trust.view().parameters().retention));
             let (nro, evidence, token, acknowledgements) = (None, None, token(leaf), vec![]);
-            let kept = Kept { index, nro, evidence, dropped, token, acknowledgements };
+            let kept = LeafRecord { index, nro, evidence, dropped, token, acknowledgements };
             writer.put(&kept.to_bytes()).unwrap();
         }
     }

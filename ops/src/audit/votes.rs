@@ -12,7 +12,7 @@ use fairpost_proto::evidence_log::Ballot;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle;
-use fairpost_proto::misconduct::{Act, Voted};
+use fairpost_proto::misconduct::{Equivocation, LeafVote};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Vote;
 
@@ -68,7 +68,7 @@ impl<'t> Votes<'t> {
     }
 
     /// Takes the votes of logs that have the same entry, which may stand behind a parting. Gives what convicts somebody.
-    pub(super) fn take(&mut self, group: &[(&str, &AuditedEntry)], parted: bool) -> Vec<Act> {
+    pub(super) fn take(&mut self, group: &[(&str, &AuditedEntry)], parted: bool) -> Vec<Equivocation> {
         let Some((_, first)) = group.first() else { return Vec::new() };
         // Most logs have the same votes.
         let mut ballots = BTreeMap::new();
@@ -95,7 +95,7 @@ impl<'t> Votes<'t> {
     }
 
     /// Keeps a vote that these logs have, unless its signer has signed another root for the same size.
-    fn root(&mut self, vote: &Signed<Vote>, logs: &[&str]) -> Option<Act> {
+    fn root(&mut self, vote: &Signed<Vote>, logs: &[&str]) -> Option<Equivocation> {
         let (signer, Vote { log_size, log_root, .. }) = (*vote.signer(), *vote.payload());
         if self.two_roots.contains(&signer) {
             return None;
@@ -105,7 +105,7 @@ impl<'t> Votes<'t> {
         if let Some(other) = held.find(|held| held.payload().log_root != log_root) {
             let both = [(**other).clone(), vote.clone()];
             self.two_roots.insert(signer);
-            return Some(Act::Roots(Box::new(both)));
+            return Some(Equivocation::Roots(Box::new(both)));
         }
         let vote = Arc::new(vote.clone());
         for name in logs {
@@ -117,7 +117,13 @@ impl<'t> Votes<'t> {
     }
 
     /// Keeps what a ballot that these logs have is for, unless its signer has voted for another leaf of the same exchange and round.
-    fn choice(&mut self, ballot: &Ballot, leaves: &[Leaf], hashes: &[Digest], logs: &[&str]) -> Option<Act> {
+    fn choice(
+        &mut self,
+        ballot: &Ballot,
+        leaves: &[Leaf],
+        hashes: &[Digest],
+        logs: &[&str],
+    ) -> Option<Equivocation> {
         let signer = *ballot.vote.signer();
         // Which leaves are in it is the log's word, and only their root is signed.
         let signed = || merkle::root(&ballot.chosen(hashes)) == ballot.vote.payload().ballot;
@@ -133,7 +139,7 @@ impl<'t> Votes<'t> {
             if let Some((other, at)) = held.find(|(other, at)| other.leaves.get(*at) != Some(leaf)) {
                 let both = [other.voted(*at)?, choice.voted(place)?];
                 self.two_leaves.insert(signer);
-                return Some(Act::Leaves(Box::new(both)));
+                return Some(Equivocation::Leaves(Box::new(both)));
             }
             for name in logs {
                 if let Some(log) = self.logs.get_mut(*name) {
@@ -153,10 +159,10 @@ impl Log {
 
 impl Choice {
     /// The vote for one of its leaves, with the proof that the leaf stands in the ballot.
-    fn voted(&self, place: usize) -> Option<Voted> {
+    fn voted(&self, place: usize) -> Option<LeafVote> {
         let hashes: Vec<Digest> = self.leaves.iter().map(Leaf::hash).collect();
         let proof = merkle::inclusion(&hashes, place as u64).ok()?;
-        Some(Voted { leaf: *self.leaves.get(place)?, vote: self.vote.clone(), proof })
+        Some(LeafVote { leaf: *self.leaves.get(place)?, vote: self.vote.clone(), proof })
     }
 }
 

@@ -6,9 +6,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use fairpost_node::config::Config;
-use fairpost_node::epochs::joining::{self, Due};
+use fairpost_node::epochs::joining::{self, JoinStage};
 use fairpost_node::history::completeness;
-use fairpost_node::store::{Append, Completeness, Folder, History, Identity, LoggedEntry, Memory};
+use fairpost_node::store::{
+    AppendMode, Completeness, DataDir, DataDirOwner, History, LoggedEntry, MemoryBudget,
+};
 use fairpost_proto::evidence_log::{Entry, Record};
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
@@ -60,7 +62,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
         return Err(Error::Nothing { epoch });
     }
     let _stopped = take_folder(&newest, &trust)?;
-    let history = History::open(&first.data, &Memory::default())?;
+    let history = History::open(&first.data, &MemoryBudget::default())?;
     let (mut restored, mut epochs) = (RestoreSummary { exchanges: 0, open: 0, bytes: 0 }, BTreeMap::new());
     for (view, part) in &parts {
         restored.open += put_part(&history, view, part)?;
@@ -92,24 +94,24 @@ fn check(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<(), Err
 }
 
 /// The server's data directory, which nobody else has until this is dropped.
-pub(crate) fn take_folder(config: &Config, trust: &Trust) -> Result<Folder, Error> {
+pub(crate) fn take_folder(config: &Config, trust: &Trust) -> Result<DataDir, Error> {
     let owner = config.data.ancestors().find_map(|folder| fs::metadata(folder).ok()).map(|found| found.uid());
     // What root writes there, the server could not open.
     if owner.is_some_and(|owner| owner != 0) && rustix::process::geteuid().is_root() {
         return Err(Error::OtherUser { path: config.data.clone() });
     }
-    Ok(Folder::open(&config.data, &Identity { node: config.name.clone(), cluster: trust.cluster() })?)
+    Ok(DataDir::open(&config.data, &DataDirOwner { node: config.name.clone(), cluster: trust.cluster() })?)
 }
 
 /// The server's epoch, also if that has not begun yet, and the newest trust that it has.
 fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
     match joining::due(config).map_err(|error| Error::Server(error.to_string()))? {
-        Due::Epoch(trust, change) => Ok((trust, change.change().epoch())),
-        Due::Change(trust) => {
+        JoinStage::Epoch(trust, change) => Ok((trust, change.change().epoch())),
+        JoinStage::Change(trust) => {
             let epoch = trust.view().epoch().saturating_add(1);
             Ok((trust, epoch))
         }
-        Due::Nothing => {
+        JoinStage::Nothing => {
             let trust = settings::own_trust(config)?;
             let epoch = trust.view().epoch();
             Ok((trust, epoch))
@@ -119,7 +121,7 @@ fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
 
 /// Returns how many of its leaves have no token.
 fn put_part(history: &History, view: &View, part: &LogSegment) -> Result<u64, Error> {
-    let (mut reader, append) = (part.open()?, Append::From(&part.header.node));
+    let (mut reader, append) = (part.open()?, AppendMode::From(&part.header.node));
     put_skipped(history, view, part)?;
     let (mut entries, mut size, mut open) = (Vec::<LoggedEntry>::new(), 0, 0);
     while let Some(record) = reader.next().map_err(|source| part.failed(source))? {
@@ -155,7 +157,7 @@ fn put_skipped(history: &History, view: &View, part: &LogSegment) -> Result<(), 
         entry: Entry { sequence, time, log_size, log_root, leaves: Vec::new(), votes: Vec::new() },
         kept: Vec::new(),
     });
-    history.put_entries(view, Append::From(&part.header.node), skipped.collect())?;
+    history.put_entries(view, AppendMode::From(&part.header.node), skipped.collect())?;
     Ok(())
 }
 
@@ -185,7 +187,7 @@ mod tests {
         let log = bytes(&logs[0]["log"]);
         let mut reader = Reader::new(log.as_slice());
         let whole = reader.header().unwrap();
-        let history = History::open(folder.path(), &Memory::default()).unwrap();
+        let history = History::open(folder.path(), &MemoryBudget::default()).unwrap();
         for (until, size) in [(1, 4), (2, 4), (3, 6)] {
             let (sequence, log) = (reader.position().sequence, reader.position().log.clone());
             let mut writer = Writer::new(Vec::new());

@@ -4,9 +4,9 @@ use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{Blame as BlameMessage, BlameKind, Clearing as ClearingMessage};
 use fairpost_proto::chain;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::misconduct::Act;
+use fairpost_proto::misconduct::Equivocation;
 use fairpost_proto::threshold::{self, KeyShare, Message, Token};
-use fairpost_proto::view::{Constitution, Member, Parameters};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters};
 use fairpost_proto::vote::Vote;
 use rand::rngs::OsRng;
 
@@ -31,7 +31,7 @@ pub(crate) fn dealt(name: &str) -> (Trust, Vec<KeyShare>) {
     });
     let (operators, anchors, auditors) = (vec![], vec![], vec![]);
     let (members, parameters) = (members.collect(), Parameters::default());
-    let body = Constitution {
+    let body = ClusterConfig {
         members,
         faults: 1,
         commitment,
@@ -64,7 +64,7 @@ fn proof(trust: &Trust, number: u8) -> Vec<u8> {
         };
         Signed::sign(vote, chain::key_id(&identity(number).verifying_key()), &identity(number))
     };
-    Misconduct::new(trust.clone(), Act::Roots(Box::new([vote(b"one"), vote(b"two")]))).to_bytes()
+    Misconduct::new(trust.clone(), Equivocation::Roots(Box::new([vote(b"one"), vote(b"two")]))).to_bytes()
 }
 
 fn blame(member: &str, kind: BlameKind, evidence: &[u8]) -> BlameMessage {

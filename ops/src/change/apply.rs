@@ -12,15 +12,15 @@
 //!
 //! The command can be rerun from any machine until it completes: the transcript is stored next to the change file, and
 //! servers repeat their answers. Once one server has signed, the servers complete the change on their own
-//! ([`fairpost_node::epochs::member`]).
+//! ([`fairpost_node::epochs::change_driver`]).
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{BeginEpochRequest, CancelChangeRequest, NodeStatus};
-use fairpost_node::epochs::known::Begun;
-use fairpost_node::epochs::words;
+use fairpost_node::epochs::epoch_files::ConfirmedView;
+use fairpost_node::epochs::view_signatures;
 use fairpost_proto::ceremony::{NewShares, NewSharesError, TranscriptError};
 use fairpost_proto::change::{self, ApprovedChange, Change};
 use fairpost_proto::epoch;
@@ -75,7 +75,7 @@ pub enum Error {
     Shares(#[from] NewSharesError),
     /// What the servers have signed makes no epoch.
     #[error(transparent)]
-    Words(#[from] words::Error),
+    Words(#[from] view_signatures::Error),
     /// The servers' shares make no token.
     #[error("can't combine the threshold signature on the new configuration: {0}")]
     Token(#[from] threshold::Error),
@@ -140,7 +140,7 @@ pub async fn apply(
     let revocations =
         if lost { Ok(Vec::new()) } else { Box::pin(revocation::list(plan.trust.view(), operator)).await };
     let known = Box::pin(signed(plan, &old)).await?;
-    let Begun { trust, starts, from } = if let Some(request) = known {
+    let ConfirmedView { trust, starts, from } = if let Some(request) = known {
         tell("the current servers have already started signing the new configuration");
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request, key)).await?
@@ -149,7 +149,7 @@ pub async fn apply(
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the new servers are signing the new configuration");
-            Begun::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
+            ConfirmedView::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
         } else {
             tell("the current servers are signing the new configuration");
             let request = Box::pin(propose(plan, &old, &shares, key)).await?;

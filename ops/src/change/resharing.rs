@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::ReshareRequest;
 use fairpost_node::keys::public_file;
-use fairpost_proto::ceremony::{Message, Misdeed, NewShares, Resharing, ResharingTranscript};
+use fairpost_proto::ceremony::{Message, Misbehavior, NewShares, Resharing, ResharingTranscript};
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
 use futures::future::join_all;
@@ -40,7 +40,7 @@ pub(super) async fn reshare(
     let name = |index: u16| servers.get(usize::from(index)).map_or("", |server| &server.name);
     loop {
         let misdeeds = resharing.progress().misdeeds;
-        for Misdeed { member, offence, .. } in misdeeds.iter().skip(told) {
+        for Misbehavior { member, offence, .. } in misdeeds.iter().skip(told) {
             tell(&format!("{} {offence}: replace it in the next reconfiguration", name(*member)));
         }
         told = misdeeds.len();

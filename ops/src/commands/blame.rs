@@ -7,7 +7,7 @@ use anyhow::bail;
 use clap::Parser;
 use fairpost_ops::blame::{self, Report};
 use fairpost_ops::cluster::MemberResponse;
-use fairpost_proto::misconduct::Conviction;
+use fairpost_proto::misconduct::VerifiedMisconduct;
 use fairpost_proto::view::View;
 
 use crate::RunCommand;
@@ -73,7 +73,7 @@ impl RunCommand for Blame {
                     }
                     bail!("no server that answered has a proof of misconduct against {member}");
                 };
-                let Conviction { culprit, subject, .. } = conviction;
+                let VerifiedMisconduct { culprit, subject, .. } = conviction;
                 writeln!(io::stderr(), "convicts {culprit}: {subject}")?;
                 io::stdout().write_all(&proof)?;
                 Ok(ExitCode::SUCCESS)

@@ -8,7 +8,7 @@ use clap::Parser;
 use fairpost_ops::init::{self, CreatedCluster, Options};
 use fairpost_ops::operator;
 
-use super::proposal::Rules;
+use super::proposal::ParameterArgs;
 use crate::RunCommand;
 use crate::cli::{ExitError, print, whole};
 
@@ -38,14 +38,22 @@ pub(crate) struct Init {
     /// The cluster's name.
     #[arg(long, default_value = "demo")]
     name: String,
+    /// Do nothing, and exit with 0, if the directory already has a cluster.
+    #[arg(long)]
+    if_missing: bool,
     #[command(flatten)]
-    rules: Rules,
+    rules: ParameterArgs,
 }
 
 impl RunCommand for Init {
     fn run(self) -> anyhow::Result<ExitCode> {
+        // The proposal is written last, so a directory that has it is complete.
+        if self.if_missing && self.dir.join(init::PROPOSAL).exists() {
+            print(&format!("{} already has a cluster; nothing was changed\n", self.dir.display()))?;
+            return Ok(ExitCode::SUCCESS);
+        }
         let parameters = self.rules.parameters();
-        let Self { dir: folder, nodes, faults, host, hosts, base_port, name, rules: _ } = self;
+        let Self { dir: folder, nodes, faults, host, hosts, base_port, name, .. } = self;
         let options = Options { folder, name, nodes, faults, host, hosts, base_port, parameters };
         let made = whole(|| init::run(&options, operator::now()))?;
         print(&summary(&made.map_err(|error| ExitError::new(error.exit_code(), error))?))?;

@@ -44,7 +44,7 @@ pub(crate) enum Proposal {
         #[arg(long = "auditor", value_name = "FILE")]
         auditors: Vec<PathBuf>,
         #[command(flatten)]
-        rules: Rules,
+        rules: ParameterArgs,
     },
     /// Show the contents of a proposal, and who has approved it.
     #[command(after_help = "Example:\n  fairpostctl proposal show cluster.proposal")]
@@ -78,7 +78,7 @@ pub(crate) enum Proposal {
 
 /// Options for the cluster's parameters.
 #[derive(Debug, Args)]
-pub(crate) struct Rules {
+pub(crate) struct ParameterArgs {
     /// Maximum clock skew between servers, including the delay until a log entry is seen, in milliseconds [default:
     /// 10000].
     #[arg(long, value_name = "MILLISECONDS")]
@@ -128,7 +128,7 @@ impl RunCommand for Proposal {
     }
 }
 
-impl Rules {
+impl ParameterArgs {
     pub(crate) fn parameters(&self) -> Parameters {
         let default = Parameters::default();
         Parameters {

@@ -7,7 +7,7 @@ use fairpost_proto::trust::Trust;
 
 use super::files::certificate;
 use super::{Check, Severity};
-use crate::status::{Node, Report, Share, State, ailment, authority};
+use crate::status::{Node, Report, Share, State, authority, node_problem};
 
 /// Looks at what the members said.
 pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check> {
@@ -16,7 +16,7 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check>
     checks.push(quorum(status));
     let anchors = trust.view().anchors();
     // What has a check of its own: members, authorities.
-    let said = status.nodes.iter().filter_map(ailment);
+    let said = status.nodes.iter().filter_map(node_problem);
     let said: BTreeSet<String> =
         said.chain(anchors.iter().filter_map(|anchor| authority(anchor, now))).collect();
     checks.extend(status.alarm_details.iter().filter(|alarm| !said.contains(&alarm.text)).map(|alarm| {
@@ -39,7 +39,7 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check>
 
 /// What was found of a member, with the page of the alarm that says the same.
 fn told(check: Check, node: &Node, status: &Report) -> Check {
-    let text = ailment(node);
+    let text = node_problem(node);
     let Some(alarm) = status.alarm_details.iter().find(|alarm| Some(&alarm.text) == text.as_ref()) else {
         return check;
     };

@@ -104,7 +104,7 @@ fn share(config: &Config) -> Check {
             return Check::bad(Severity::Failure, what, name, error.to_string(), advice);
         }
     };
-    use fairpost_node::keys::{Held, KeySource as _};
+    use fairpost_node::keys::{KeySource as _, ShareAvailability};
     if share.is_erased() {
         return Check::ok(what, name, "the key share was erased, because its epoch has ended");
     }
@@ -129,7 +129,7 @@ fn share(config: &Config) -> Check {
         }
     }
     match (share.held(), &config.passphrase) {
-        (Held::Open, _) => Check::bad(
+        (ShareAvailability::Open, _) => Check::bad(
             Severity::Note,
             what,
             name,

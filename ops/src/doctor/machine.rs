@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fairpost_node::config::Config;
-use fairpost_node::host::usage::{self, ROOMY, Room};
+use fairpost_node::host::usage::{self, FreeSpaceLevel, ROOMY};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Check, Severity};
@@ -75,20 +75,20 @@ fn rated(name: &str, free: u64, percent: u64, found: String) -> Check {
     let what = "disk";
     let advice = "free up space or enlarge the disk: a server whose disk is full rejects new exchanges, though it still serves \
          proofs";
-    match Room::of(free, percent) {
+    match FreeSpaceLevel::of(free, percent) {
         // It is far from full.
-        Room::Little | Room::Gone if percent >= ROOMY => {
+        FreeSpaceLevel::Little | FreeSpaceLevel::Gone if percent >= ROOMY => {
             let advice = "the disk is too small: a server needs at least 1 GiB for its log and ledger";
             Check::bad(Severity::Warning, what, name, found, advice)
         }
-        Room::Enough => Check::ok(what, name, found),
-        Room::Tight => {
+        FreeSpaceLevel::Enough => Check::ok(what, name, found),
+        FreeSpaceLevel::Tight => {
             let advice = "keep a third of the disk free: installing a snapshot needs space for a second copy of the \
                 ledger";
             Check::bad(Severity::Note, what, name, found, advice)
         }
-        Room::Little => Check::bad(Severity::Warning, what, name, found, advice),
-        Room::Gone => Check::bad(Severity::Failure, what, name, found, advice),
+        FreeSpaceLevel::Little => Check::bad(Severity::Warning, what, name, found, advice),
+        FreeSpaceLevel::Gone => Check::bad(Severity::Failure, what, name, found, advice),
     }
 }
 

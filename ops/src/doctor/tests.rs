@@ -55,9 +55,9 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
     assert_eq!(
         found("alarm"),
         [
-            "n3 is in epoch 1, and the trust file ends with 0",
-            "n1 and n2 all say that they lead in term 3",
-            "n1 blames n3 for a misdeed; see fairpostctl blame list",
+            "n3 is in epoch 1, but the trust file ends with epoch 0",
+            "n1 and n2 all claim to be leader in term 3",
+            "n1 blames n3 for Byzantine behaviour; see fairpostctl blame list",
         ]
     );
     let pages = checks.iter().filter(|check| ["alarm", "member"].contains(&check.check));

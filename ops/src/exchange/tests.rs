@@ -4,7 +4,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold;
-use fairpost_proto::view::{Constitution, Member, Parameters, View};
+use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use rand::rngs::OsRng;
 
 use super::super::show_table;
@@ -24,7 +24,7 @@ fn view() -> View {
     let faults = 1;
     View::genesis(
         "test",
-        Constitution { members, faults, commitment, operators, agreeing: 0, anchors, auditors, parameters },
+        ClusterConfig { members, faults, commitment, operators, agreeing: 0, anchors, auditors, parameters },
     )
     .unwrap()
 }

@@ -8,6 +8,6 @@ mod probe;
 mod render;
 
 pub use fairpost_node::telemetry::assess::{Answer, Members, Node, Probe, Report, Share, State};
-pub(crate) use fairpost_node::telemetry::assess::{ailment, authority, explain};
+pub(crate) use fairpost_node::telemetry::assess::{authority, explain, node_problem};
 pub use probe::{probe, report, survey};
 pub use render::{line, table};

@@ -1,7 +1,7 @@
 //! Formats the status report as text.
 
 use fairpost_node::telemetry::assess::{
-    Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, Fetching, Node, Report,
+    Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, FetchProgress, Node, Report,
 };
 
 use crate::table;
@@ -85,7 +85,7 @@ fn history(EpochHistory { epoch, holders, verdicts, fetching, .. }: &EpochHistor
         "history  epoch {epoch}: {} of {members} members store it, {verdicts} verdicts",
         holders.len()
     );
-    for Fetching { member, verdicts, expected_verdicts, seconds_left } in fetching {
+    for FetchProgress { member, verdicts, expected_verdicts, seconds_left } in fetching {
         text.push_str(&format!("; {member} is fetching it, {verdicts} of {expected_verdicts}"));
         match seconds_left {
             Some(seconds @ ..120) => text.push_str(&format!(", {seconds} s left")),

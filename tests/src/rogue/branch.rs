@@ -8,9 +8,9 @@ use anyhow::Context as _;
 use ed25519_dalek::SigningKey;
 use fairpost_node::config::Config;
 use fairpost_node::consensus::message::{CommittedLeaderId, Entry, EntryPayload, LogId, TypeConfig};
-use fairpost_node::consensus::{Keep, LogStore, Proposal};
-use fairpost_node::ledger::{self, Block, Exchanges, Standing, State};
-use fairpost_node::store::{Memory, Store, Writer};
+use fairpost_node::consensus::{LogRetention, LogStore, Proposal};
+use fairpost_node::ledger::{self, Block, ExchangeStatus, Exchanges, State};
+use fairpost_node::store::{MemoryBudget, Store, Writer};
 use fairpost_proto::chain;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::entry::{self, Command, Head};
@@ -28,7 +28,7 @@ pub struct Branch {
     /// Where the ledger stands after it.
     pub state: State,
     /// What was decided since this branch began.
-    decided: HashMap<ExchangeId, Standing>,
+    decided: HashMap<ExchangeId, ExchangeStatus>,
 }
 
 /// An entry of a branch.
@@ -61,9 +61,9 @@ impl Branch {
         let (ledger, folder) = open_ledger(&config, &cluster.trust)?;
         let state = ledger.state();
         ledger.close().await?;
-        let database = folder.database(Store::Log, LogStore::COLUMNS, &Memory::default())?;
+        let database = folder.database(Store::Log, LogStore::COLUMNS, &MemoryBudget::default())?;
         let (writer, thread) = Writer::start(database.clone(), Store::Log, |error| eprintln!("{error}"))?;
-        let log = LogStore::open(database, writer.clone(), Arc::new(fairpost::now), Keep::default())?;
+        let log = LogStore::open(database, writer.clone(), Arc::new(fairpost::now), LogRetention::default())?;
         let last = log.last()?.context("the node's log is empty")?;
         drop(log);
         writer.close().await;
@@ -109,7 +109,7 @@ impl Branch {
         let Ok(applied) = ledger::apply(&self.view, &self.state, &parsed, log_id.index, &*self);
         let applied = applied?;
         for exchange in &applied.exchanges {
-            self.decided.insert(exchange.leaf.exchange, Standing::from(exchange));
+            self.decided.insert(exchange.leaf.exchange, ExchangeStatus::from(exchange));
         }
         let before = std::mem::replace(&mut self.last, log_id);
         self.state = applied.state;
@@ -133,7 +133,7 @@ impl Branch {
 impl Exchanges for Branch {
     type Error = Infallible;
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<Standing>, Infallible> {
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<ExchangeStatus>, Infallible> {
         Ok(self.decided.get(exchange).copied())
     }
 }

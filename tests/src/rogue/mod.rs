@@ -28,7 +28,7 @@ use fairpost_api::v1::epochs_server::EpochsServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
 use fairpost_api::v1::peer_server::PeerServer;
 use fairpost_api::v1::{GetClosingResponse, PartyRequest};
-use fairpost_node::api::auth::Gate;
+use fairpost_node::api::auth::Authenticator;
 use fairpost_node::api::raft::RaftTransport;
 use fairpost_node::config::Config;
 use fairpost_node::consensus::message::Vote;
@@ -125,7 +125,7 @@ impl Rogue {
         let (facing, shown) = watch::channel(nobody());
         let (parties, heard) = (Arc::new(watch::Sender::new(0)), Heard::expecting(secrets(cluster, index)?));
         let liar = Liar {
-            gate: Gate::new(&view),
+            gate: Authenticator::new(&view),
             asked: Arc::clone(&asked),
             giving: given,
             boast: named,

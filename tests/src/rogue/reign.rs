@@ -7,7 +7,8 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use fairpost_node::api::raft::RaftTransport;
 use fairpost_node::consensus::message::{
-    self, Append, Appended, CommittedLeaderId, Elect, Elected, Entry, Front, LogId, Vote,
+    self, AppendRequest, AppendResponse, CommittedLeaderId, ElectionRequest, ElectionResponse, Entry, LogId,
+    MessageHeader, Vote,
 };
 use fairpost_node::consensus::transport::{Error, Transport as _};
 use fairpost_node::consensus::{CodecError, Member};
@@ -30,7 +31,7 @@ const BEAT: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Whom to lead, what to send, and where the answer is awaited.
-type Said = (Append, oneshot::Sender<Result<Appended, Error>>);
+type Said = (AppendRequest, oneshot::Sender<Result<AppendResponse, Error>>);
 
 /// A leader's term. It beats until this is dropped; then it is silent.
 pub struct Reign {
@@ -45,30 +46,34 @@ pub struct Reign {
 
 /// A message with this clock and what is shown in front.
 fn in_front(message: &Bytes, shown: Bytes) -> Result<Bytes, CodecError> {
-    Front { time: fairpost::now(), shown }.before(message)
+    MessageHeader { time: fairpost::now(), shown }.before(message)
 }
 
 /// Sends entries, and gives what the follower says to them.
 pub async fn append(
     transport: &RaftTransport,
     to: u64,
-    request: &Append,
+    request: &AppendRequest,
     shown: Bytes,
-) -> Result<Appended, Error> {
+) -> Result<AppendResponse, Error> {
     let unreadable = |error: CodecError| Error::Unreachable(error.to_string());
     let bytes = message::encode(request).and_then(|bytes| in_front(&bytes, shown)).map_err(unreadable)?;
     let answer = transport.append_entries(to, &Member::default(), bytes).await?;
-    let (_, answer) = Front::split(answer).map_err(unreadable)?;
+    let (_, answer) = MessageHeader::split(answer).map_err(unreadable)?;
     message::decode(answer).map_err(unreadable)
 }
 
 /// Calls for a vote, and gives the answer with the grant that is shown.
-pub async fn call(transport: &RaftTransport, to: u64, request: &Elect) -> Result<(Elected, Bytes), Error> {
+pub async fn call(
+    transport: &RaftTransport,
+    to: u64,
+    request: &ElectionRequest,
+) -> Result<(ElectionResponse, Bytes), Error> {
     let unreadable = |error: CodecError| Error::Unreachable(error.to_string());
     let bytes =
         message::encode(request).and_then(|bytes| in_front(&bytes, Bytes::new())).map_err(unreadable)?;
     let answer = transport.vote(to, &Member::default(), bytes).await?;
-    let (front, answer) = Front::split(answer).map_err(unreadable)?;
+    let (front, answer) = MessageHeader::split(answer).map_err(unreadable)?;
     Ok((message::decode(answer).map_err(unreadable)?, front.shown))
 }
 
@@ -100,7 +105,7 @@ impl Rogue {
     pub async fn courted(&self, last: LogId) -> anyhow::Result<Bytes> {
         let voter = self.others().next().context("nobody else is there")?;
         let vote = Vote::new(last.leader_id.term + 1, self.id());
-        let request = Elect { vote, last_log_id: Some(last) };
+        let request = ElectionRequest { vote, last_log_id: Some(last) };
         let granted = eventually("a vote for the rogue", async || {
             let (answer, grant) = call(&self.transport, voter, &request).await.ok()?;
             self.yield_to(answer.vote).await;
@@ -114,7 +119,7 @@ impl Rogue {
         let mut term = last.leader_id.term + 1;
         let mut grants = BTreeMap::from([(self.id(), self.grant(term))]);
         loop {
-            let request = &Elect { vote: Vote::new(term, self.id()), last_log_id: Some(last) };
+            let request = &ElectionRequest { vote: Vote::new(term, self.id()), last_log_id: Some(last) };
             let lacking = self.others().filter(|node| !grants.contains_key(node));
             let calls = lacking.map(|node| async move {
                 (node, timeout(RETRY * 10, call(&self.transport, node, request)).await)
@@ -168,7 +173,11 @@ impl Rogue {
         if let Some(premise) = &reign.premise {
             // A grant gives no lease: until a member has heard the rogue as its leader, it votes for a later candidate.
             let heard = self.others().map(|node| reign.send(node as usize, None, vec![], None));
-            if join_all(heard).await.iter().any(|answer| matches!(answer, Ok(Ok(Appended::HigherVote(_))))) {
+            if join_all(heard)
+                .await
+                .iter()
+                .any(|answer| matches!(answer, Ok(Ok(AppendResponse::HigherVote(_)))))
+            {
                 return premise.overtaken().await;
             }
         }
@@ -185,8 +194,8 @@ async fn beat(
     mut said: mpsc::Receiver<Said>,
     premise: Option<Premise>,
 ) {
-    let heartbeat = Append { vote, prev_log_id: None, entries: vec![], leader_commit: None };
-    let send = async |request: &Append| {
+    let heartbeat = AppendRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+    let send = async |request: &AppendRequest| {
         let sent = Instant::now();
         let answer = append(&transport, to, request, shown.clone()).await;
         premise.iter().for_each(|premise| premise.heard(sent));
@@ -218,8 +227,9 @@ impl Reign {
         before: Option<LogId>,
         entries: Vec<Entry>,
         committed: Option<LogId>,
-    ) -> anyhow::Result<Result<Appended, Error>> {
-        let request = Append { vote: self.vote, prev_log_id: before, entries, leader_commit: committed };
+    ) -> anyhow::Result<Result<AppendResponse, Error>> {
+        let request =
+            AppendRequest { vote: self.vote, prev_log_id: before, entries, leader_commit: committed };
         let follower = self.followers.get(&(node as u64)).context("no such follower")?;
         let (answer, said) = oneshot::channel();
         follower.send((request, answer)).await.ok().context("it leads no more")?;
@@ -230,7 +240,7 @@ impl Reign {
     pub async fn show(&self, node: usize, page: &Page) -> anyhow::Result<()> {
         let entries = vec![page.entry.clone()];
         match self.send(node, Some(page.before), entries, Some(page.id())).await? {
-            Ok(Appended::Success) => Ok(()),
+            Ok(AppendResponse::Success) => Ok(()),
             other => bail!("node {node} does not take entry {}: {other:?}", page.id()),
         }
     }

@@ -15,9 +15,11 @@ use fairpost_api::v1::{
     HandOverRequest, HandOverResponse, HealRequest, HealResponse, RaftMessage, ShareResult, SuspectRequest,
     SuspectResponse,
 };
-use fairpost_node::api::auth::Gate;
+use fairpost_node::api::auth::Authenticator;
 use fairpost_node::consensus::CodecError;
-use fairpost_node::consensus::message::{self, Appended, Elect, Elected, Front, Vote};
+use fairpost_node::consensus::message::{
+    self, AppendResponse, ElectionRequest, ElectionResponse, MessageHeader, Vote,
+};
 use fairpost_proto::entry::Command;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use futures::StreamExt as _;
@@ -50,7 +52,7 @@ const IGNORED: Duration = Duration::from_secs(60);
 /// The services' state. Clones are the same.
 #[derive(Clone)]
 pub(super) struct Liar {
-    pub(super) gate: Gate,
+    pub(super) gate: Authenticator,
     /// For how many shares it was asked.
     pub(super) asked: Arc<AtomicUsize>,
     pub(super) giving: watch::Receiver<Giving>,
@@ -178,7 +180,7 @@ impl Liar {
 
 /// A message as it goes over the wire, with what is shown.
 fn answer(message: Result<Bytes, CodecError>, shown: Bytes) -> Result<RaftMessage, Status> {
-    let front = Front { time: fairpost::now(), shown };
+    let front = MessageHeader { time: fairpost::now(), shown };
     let whole = message.and_then(|message| front.before(&message));
     let whole = whole.map_err(|error| Status::internal(error.to_string()))?;
     Ok(RaftMessage { body: whole.to_vec() })
@@ -196,7 +198,8 @@ impl Consensus for Liar {
         let answers = request.into_inner().map(move |message| {
             liar.heard.message(message?);
             let follows = liar.following.borrow().is_some();
-            let said = if follows { Appended::Success } else { Appended::HigherVote(liar.named()?) };
+            let said =
+                if follows { AppendResponse::Success } else { AppendResponse::HigherVote(liar.named()?) };
             answer(message::encode(&said), Bytes::new())
         });
         Ok(Response::new(answers.boxed()))
@@ -206,12 +209,13 @@ impl Consensus for Liar {
         let called = self.heard.message(request.into_inner()).body;
         let following = self.following.borrow().clone();
         if let Some(grant) = following {
-            let called = Front::split(called.into()).and_then(|(_, called)| message::decode::<Elect>(called));
+            let called = MessageHeader::split(called.into())
+                .and_then(|(_, called)| message::decode::<ElectionRequest>(called));
             let vote = called.map_err(|error| Status::invalid_argument(error.to_string()))?.vote;
-            let elected = Elected { vote, vote_granted: true, last_log_id: None };
+            let elected = ElectionResponse { vote, vote_granted: true, last_log_id: None };
             return answer(message::encode(&elected), grant(vote)).map(Response::new);
         }
-        let elected = Elected { vote: self.named()?, vote_granted: false, last_log_id: None };
+        let elected = ElectionResponse { vote: self.named()?, vote_granted: false, last_log_id: None };
         answer(message::encode(&elected), Bytes::new()).map(Response::new)
     }
 

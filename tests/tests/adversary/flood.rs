@@ -9,7 +9,7 @@ use fairpost_api::v1::{
     BallotVote, CastVotesRequest, CompareEntriesRequest, ForwardRequest, GetSharesRequest,
     GetStatementRequest, GetVotesRequest, SuspectRequest,
 };
-use fairpost_proto::entry::{Command, Demand, Head};
+use fairpost_proto::entry::{Command, Head, PartyCommand};
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_tests::stage::Stage;
 use fairpost_tests::{eventually, mail, open, prove};
@@ -125,7 +125,7 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
 /// Has a large command ordered that decides nothing; gives heads of its own for the same place, and the question how a log that has
 /// something else there, and lacks the next entry, stands to the node's.
 async fn large(stage: &Stage) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
-    let demand = Demand { verdict: Verdict::Expired, nro: vec![0; LARGE], evidence: None };
+    let demand = PartyCommand { verdict: Verdict::Expired, nro: vec![0; LARGE], evidence: None };
     hand_in(stage, &[Command::Party(demand)]).await?;
     let leader = stage.cluster.leader_among(&stage.honest).await?;
     let (view, status) = (stage.cluster.trust.view(), stage.cluster.status(leader).await?);

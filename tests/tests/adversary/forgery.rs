@@ -3,7 +3,7 @@
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_api::v1::command_result::Kind;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
@@ -83,7 +83,7 @@ fn forged(
         let evidence = Some(receipt.bytes().to_vec());
         all.push((
             what,
-            Command::Party(Demand { verdict: Verdict::Released, nro: nro.bytes().to_vec(), evidence }),
+            Command::Party(PartyCommand { verdict: Verdict::Released, nro: nro.bytes().to_vec(), evidence }),
         ));
     }
     Ok(all)

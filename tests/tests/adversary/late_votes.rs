@@ -53,7 +53,7 @@ async fn a_vote_that_a_follower_keeps_until_b_has_opened_undoes_nothing() {
         anyhow::ensure!(report.verdict == Verdict::Released, "{}", report.verdict);
         // Nor does it come to lead with a log that ends before all that.
         let early = place(stage.branch.last.leader_id.term, rogue.id(), 1);
-        let elect = fairpost_node::consensus::message::Elect {
+        let elect = fairpost_node::consensus::message::ElectionRequest {
             vote: fairpost_node::consensus::message::Vote::new(early.leader_id.term + 1, rogue.id()),
             last_log_id: Some(early),
         };

@@ -1,6 +1,6 @@
 //! It says again what was said once: requests, votes, grants, entries.
 
-use fairpost_node::consensus::message::{Append, Appended};
+use fairpost_node::consensus::message::{AppendRequest, AppendResponse};
 use fairpost_node::consensus::transport::Error;
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -135,11 +135,11 @@ async fn grants_and_entries_of_a_leader_that_is_deposed_lead_nobody_again() {
             (vec![page.entry.clone()], Some(page.before)),
             (vec![next.entry.clone()], Some(next.before)),
         ] {
-            let again = Append { vote, prev_log_id: before, entries, leader_commit: Some(next.id()) };
+            let again = AppendRequest { vote, prev_log_id: before, entries, leader_commit: Some(next.id()) };
             for node in &stage.honest {
                 let answer = append(&stage.rogue.transport, *node as u64, &again, shown.clone()).await;
                 anyhow::ensure!(
-                    matches!(answer, Ok(Appended::HigherVote(_)) | Err(Error::Refused(_))),
+                    matches!(answer, Ok(AppendResponse::HigherVote(_)) | Err(Error::Refused(_))),
                     "node {node}: {answer:?}"
                 );
             }

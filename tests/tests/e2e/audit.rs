@@ -170,7 +170,7 @@ async fn exchanges_are_shown(desk: &Desk, mails: &[(SealedMail, &'static str)]) 
     }
     let unknown = ExchangeId::new([7; 32]);
     let text = desk.expect(1, &format!("exchange show --dir % {unknown}")).await;
-    assert!(text.contains("4 of 4 nodes answered, and none knows of it"), "{text}");
+    assert!(text.contains("4 of 4 servers answered, and none has this exchange"), "{text}");
     assert!(desk.fails(64, "exchange show --dir % 1234").await.contains("64 hexadecimal digits"));
 }
 
@@ -235,7 +235,7 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
     assert_eq!((&log["node"], &log["size"], &log["open"]), (&"n2".into(), &4.into(), &0.into()));
     assert!(log["vouched"]["members"].as_u64().unwrap() >= 3, "{report:#}");
     let text = desk.expect(0, "evidence verify @n2.evidence --cluster %cluster.trust").await;
-    assert!(text.contains("all of it holds") && text.contains("signed statements hold"), "{text}");
+    assert!(text.contains("the log is valid") && text.contains("signed statements were valid"), "{text}");
 
     // From some size on.
     desk.expect(0, "evidence export --dir % --node n2 --from 2 --out @later.evidence").await;
@@ -248,7 +248,7 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
 
     // What is there stays; what is damaged is found, with the place; another cluster's is no log of this one.
     let there = desk.fails(1, "evidence export --dir % --node n2 --out @n2.evidence").await;
-    assert!(there.contains("is there already, and was not touched"), "{there}");
+    assert!(there.contains("already exists, and was not changed"), "{there}");
     assert!(desk.fails(64, "evidence export --dir % --node n7 --out @n7").await.contains("n1, n2, n3, n4"));
     assert!(
         desk.fails(1, "evidence export --dir % --node n2 --from 99 --out @far").await.contains("leaf 99")
@@ -258,7 +258,7 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
     spoiled[whole.len() / 2] ^= 1;
     fs::write(desk.path("spoiled"), spoiled).unwrap();
     let text = desk.expect(4, "evidence verify @spoiled --cluster %cluster.trust").await;
-    assert!(text.contains("does NOT hold") && text.contains("record"), "{text}");
+    assert!(text.contains("is NOT valid") && text.contains("record"), "{text}");
     fs::write(desk.path("cut"), &whole[..whole.len() - 1]).unwrap();
     let text = desk.expect(4, "evidence verify @cut --cluster %cluster.trust").await;
     assert!(text.contains("1 bytes are missing"), "{text}");
@@ -276,15 +276,15 @@ async fn an_interrupted_export_goes_on(cluster: &Cluster, desk: &Desk) {
         fs::write(desk.path("again.part"), &whole[..part]).unwrap();
         let resumed = desk.run("evidence export --dir % --out @again --node n2").await;
         assert_eq!(resumed.code, Some(0), "{}", resumed.err);
-        assert_eq!(resumed.err.contains("were there"), part > 1000, "{part}: {}", resumed.err);
+        assert_eq!(resumed.err.contains("were already downloaded"), part > 1000, "{part}: {}", resumed.err);
         assert_eq!(fs::read(desk.path("again")).unwrap(), whole, "cut at {part}");
         fs::remove_file(desk.path("again")).unwrap();
     }
     fs::write(desk.path("again.part"), &whole[..whole.len() / 2]).unwrap();
     let other = desk.fails(1, "evidence export --dir % --out @again --node n3").await;
-    assert!(other.contains("the beginning of the log of n2, and the log of n3 was asked for"), "{other}");
+    assert!(other.contains("a partial export of the log of n2, but the log of n3 was requested"), "{other}");
     let other = desk.fails(1, "evidence export --dir % --out @again --from 1").await;
-    assert!(other.contains("a log from size 0 on"), "{other}");
+    assert!(other.contains("a log starting at size 0"), "{other}");
     assert_eq!(fs::metadata(desk.path("again.part")).unwrap().len(), whole.len() as u64 / 2, "untouched");
     fs::remove_file(desk.path("again.part")).unwrap();
     assert_eq!(cluster.nodes.len(), 4);
@@ -302,7 +302,7 @@ async fn pipes_and_disks_may_end(desk: &Desk) {
     let output = ended(export).unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.code() == Some(1) && said.contains("No space left on device"), "{said}");
-    assert!(said.contains("make room"), "{said}");
+    assert!(said.contains("free up space"), "{said}");
 
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
@@ -333,7 +333,7 @@ async fn pipes_and_disks_may_end(desk: &Desk) {
     let limited = limited.args(desk.words(export)).stderr(Stdio::piped()).spawn().unwrap();
     let output = ended(limited).unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(1) && said.contains("goes on where it stopped"), "{said}");
+    assert!(output.status.code() == Some(1) && said.contains("resumes where it stopped"), "{said}");
     assert!(!desk.path("small").exists() && desk.path("small.part").exists());
     desk.expect(0, export).await;
     desk.expect(0, "evidence verify @small --cluster %cluster.trust").await;
@@ -363,7 +363,7 @@ async fn exports_go_on_while_exchanges_do(cluster: &Cluster, people: &People, de
 async fn the_cluster_is_audited(desk: &Desk) {
     let line = "audit --dir % --keep @kept --proofs @proofs --report @audit.json";
     let text = desk.expect(0, line).await;
-    assert!(text.contains("clean: all logs hold and agree") && text.contains("4 read"), "{text}");
+    assert!(text.contains("clean: all logs are valid and agree") && text.contains("4 read"), "{text}");
     let report: Value = serde_json::from_slice(&fs::read(desk.path("audit.json")).unwrap()).unwrap();
     assert_eq!((&report["state"], &report["compared_size"]), (&"clean".into(), &16.into()), "{report:#}");
     assert_eq!((&report["blames"], &report["missing"]), (&Value::Array(vec![]), &Value::Array(vec![])));
@@ -408,7 +408,7 @@ async fn an_interrupted_command_says_so(cluster: &mut Cluster, desk: &Desk) {
     let output = ended(export).unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.code() == Some(75) && said.contains("interrupted"), "{said}");
-    assert!(said.contains("nothing has come yet") && !desk.path("late.part").exists(), "{said}");
+    assert!(said.contains("nothing was received yet") && !desk.path("late.part").exists(), "{said}");
     let silent = desk.fails(75, "evidence export --dir % --node n3 --timeout 1 --out @late").await;
     assert!(silent.contains("n3 does not answer"), "{silent}");
     for signal in ["-TERM", "-HUP"] {
@@ -539,5 +539,8 @@ async fn what_is_undecided_says_why(cluster: &mut Cluster, people: &People, desk
     }
     // The logs of an earlier audit say nothing of now.
     let text = desk.expect(2, "audit --dir % --keep @kept").await;
-    assert!(text.contains("the log of n1 was not fetched: it was in the folder already, since 20"), "{text}");
+    assert!(
+        text.contains("the log of n1 was not fetched again: it has been in the directory since 20"),
+        "{text}"
+    );
 }

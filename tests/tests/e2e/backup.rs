@@ -125,7 +125,7 @@ async fn a_backup_grows_by_what_is_new() {
     // Nor is one taken of another cluster, or mixed from two.
     let mut other = Cluster::start(Settings::default()).await.unwrap();
     let refused = ctl(1, &["backup", "save", "--dir", &text(&other.path()), &text(&folder)]).await;
-    assert!(refused.contains("each cluster needs a folder of its own"), "{refused}");
+    assert!(refused.contains("use a separate directory for each cluster"), "{refused}");
     let strange = desk.path().join("strange");
     ctl(0, &["backup", "save", "--dir", &text(&other.path()), &text(&strange)]).await;
     other.kill(0).unwrap();

@@ -148,11 +148,11 @@ async fn refusals(cluster: &mut Cluster) {
         assert_eq!(ended.code, Some(code), "{arguments}: {}", ended.err);
         assert!(ended.err.contains(says) && ended.out.is_empty(), "{arguments}: {}", ended.err);
     };
-    refused(cluster, 1, "--exchanges 1 --ca /nowhere", "give its folder with --ca").await;
+    refused(cluster, 1, "--exchanges 1 --ca /nowhere", "specify its directory with --ca").await;
     refused(cluster, 1, "--exchanges 1 --disk /nowhere", "can't measure the disk in /nowhere").await;
     refused(cluster, 64, "--exchanges 1 --seconds 1", "cannot be used with").await;
     cluster.kill(2).unwrap();
-    refused(cluster, 75, "--exchanges 1", "n3 is not reached").await;
+    refused(cluster, 75, "--exchanges 1", "n3 is unreachable").await;
     assert_eq!(
         cluster.status(0).await.unwrap().evidence_log_size,
         size,

@@ -102,9 +102,9 @@ async fn story() {
 
     let status: Value = serde_json::from_slice(&ctl(&cluster, "status -o json").await.out).unwrap();
     let alarms = status["alarms"].to_string();
-    assert!(alarms.contains("n4 for a misdeed"), "{alarms}");
+    assert!(alarms.contains("n4 for Byzantine behaviour"), "{alarms}");
     let doctor: Value = serde_json::from_slice(&ctl(&cluster, "doctor -o json").await.out).unwrap();
-    let tells = |check: &Value| check["found"].as_str().unwrap().contains("n4 for a misdeed");
+    let tells = |check: &Value| check["found"].as_str().unwrap().contains("n4 for Byzantine behaviour");
     assert!(doctor["checks"].as_array().unwrap().iter().any(tells), "{doctor}");
     let refusals = ctl(&cluster, "refusals -o json").await;
     let report: Value = serde_json::from_slice(&refusals.out).unwrap();
@@ -142,8 +142,8 @@ async fn story() {
     assert!(blames(&cluster).await.contains(&says("n1", "roots")));
     let cleared = ctl(&cluster, "blame clear n4 --yes --cluster-name test").await;
     let said = String::from_utf8_lossy(&cleared.out).into_owned();
-    assert!(cleared.code == Some(2) && said.contains("n1: n4 is cleared of 3"), "{said}");
+    assert!(cleared.code == Some(2) && said.contains("n1: cleared 3 kinds of blame against n4"), "{said}");
     assert!(said.contains("n4: not cleared"), "{said}");
     assert!(blames(&cluster).await.iter().all(|[node, ..]| node != "n1"));
-    assert!(cluster.log(0).contains("an operator has cleared a member"));
+    assert!(cluster.log(0).contains("an operator cleared the blame against a member"));
 }

@@ -193,11 +193,7 @@ async fn another_proposal_takes_the_place_of_one_whose_ceremony_waits() {
     assert_eq!(made.code, Some(0), "{}\n{}", made.err, cluster.log(0));
     let report: serde_json::Value = serde_json::from_slice(&made.out).unwrap();
     assert_eq!(report["proposal"], approved.proposal().digest().to_string());
-    assert!(
-        cluster.log(0).contains("another proposal has taken the place of this one"),
-        "{}",
-        cluster.log(0)
-    );
+    assert!(cluster.log(0).contains("the cluster proposal was replaced"), "{}", cluster.log(0));
     works(&mut cluster, &[0, 1, 2, 3]).await;
 }
 
@@ -208,12 +204,12 @@ async fn where_a_member_can_be_spared_the_others_go_on_and_it_serves_without_a_s
     eventually("a node", async || progress(&cluster, 0).await).await.unwrap();
     // The sixth claims that there is a key already.
     let liar = liar::Liar::start(&cluster, 5).await;
-    waits(&cluster, &["--timeout", "3"], "the transcript of n6 does not hold").await;
+    waits(&cluster, &["--timeout", "3"], "transcript from n6 is invalid").await;
     let made = ceremony(&cluster, &["--again", "--without", "n6"]).await;
     assert_eq!(made.code, Some(0), "{}", made.err);
     liar.end().await;
     let told = String::from_utf8(made.out).unwrap();
-    assert!(told.contains("n6          took no part"), "{told}");
+    assert!(told.contains("n6          did not participate"), "{told}");
     works(&mut cluster, &[0, 1, 2, 3, 4]).await;
 
     // It takes the transcript, follows, and signs nothing.
@@ -223,14 +219,17 @@ async fn where_a_member_can_be_spared_the_others_go_on_and_it_serves_without_a_s
         (status.share() == ShareState::Closed && !status.leader.is_empty()).then_some(status)
     });
     let status = closed.await.unwrap();
-    assert!(!status.ready && status.not_ready_because.contains("made without this node"), "{status:?}");
+    assert!(
+        !status.ready && status.not_ready_because.contains("generated without this server"),
+        "{status:?}"
+    );
     assert!(!Config::load(&cluster.nodes[5].config).unwrap().share.exists());
     let config = cluster.nodes[5].config.display().to_string();
     let of_it = async |words: &str| {
         run("fairpostctl", words.split(' ').chain(["--config", &config]), b"").await.unwrap()
     };
     for (words, said) in
-        [("config validate", "it has no share"), ("cert renew", "there is a new certificate")]
+        [("config validate", "it has no key share"), ("cert renew", "created a new certificate")]
     {
         let ended = of_it(words).await;
         assert!(ended.code == Some(0) && String::from_utf8_lossy(&ended.out).contains(said), "{ended:?}");

@@ -166,7 +166,10 @@ async fn a_cancelled_change_is_never_applied() {
     let change = file.display().to_string();
     approved_refresh(&cluster).await;
     let there = ctl(0, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
-    assert!(there.contains("it can be applied") && there.contains("however many are stored"), "{there}");
+    assert!(
+        there.contains("the change can be applied") && there.contains("regardless of how many are stored"),
+        "{there}"
+    );
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
     waits_for("cancelled", &dir, &change).await;
 
@@ -178,7 +181,7 @@ async fn a_cancelled_change_is_never_applied() {
     let passphrase = passphrase.display().to_string();
     ctl(0, &["share", "close", "--keep-open", "--config", &config, "--passphrase-file", &passphrase]).await;
     approved_refresh(&cluster).await;
-    waits_for("n1: its share of before is encrypted", &dir, &change).await;
+    waits_for("n1: its previous key share is encrypted", &dir, &change).await;
     let open = ["share", "open", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase];
     ctl(0, &open).await;
     ctl(0, &["change", "apply", "--dir", &dir, &change]).await;
@@ -304,7 +307,7 @@ async fn a_change_ends_without_its_operator() {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let hangs = ctl(3, &["status", "--dir", &cluster.path().display().to_string()]).await;
-    assert!(hangs.contains("n1 has signed that its epoch ends"), "{hangs}");
+    assert!(hangs.contains("n1 has signed a reconfiguration that ends its epoch"), "{hangs}");
     assert_eq!(cluster.report().await.unwrap()["change"]["change"], approved.change().digest().to_string());
 
     cluster.launch(2).unwrap();
@@ -321,7 +324,7 @@ async fn a_change_ends_without_its_operator() {
     // An operator with the old trust file gets the newest.
     let file = cluster.path().join("cluster.trust").display().to_string();
     let fetched = ctl(0, &["change", "fetch", "--cluster", &file]).await;
-    assert!(fetched.contains("leads to epoch 1 now"), "{fetched}");
+    assert!(fetched.contains("to epoch 1, from epoch"), "{fetched}");
     fine(&cluster.path().display().to_string()).await;
 }
 
@@ -337,7 +340,7 @@ async fn a_silent_newcomer_is_named_and_replaced() {
     let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
     assert_eq!((&shown["members"][3]["name"], &shown["leaves"][0]["name"]), (&"n5".into(), &"n4".into()));
     assert_eq!((&shown["approvals"][0]["approved"], &shown["approvals_needed"]), (&true.into(), &1.into()));
-    waits_for("n5 does not take part", &dir, &change).await;
+    waits_for("n5 is not participating", &dir, &change).await;
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
 
     let card = cluster.recruit("n6").await.unwrap().display().to_string();

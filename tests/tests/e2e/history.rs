@@ -78,7 +78,7 @@ async fn lost_history_is_reported_and_restored() {
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     let is_reported = async || {
         let status = cluster.ctl("status").await.ok()?;
-        let says_so = String::from_utf8_lossy(&status.out).contains("no member holds epoch 0");
+        let says_so = String::from_utf8_lossy(&status.out).contains("no member has a copy of epoch 0");
         (says_so && status.code == Some(2)).then_some(())
     };
     eventually("the alarm", is_reported).await.unwrap();
@@ -94,7 +94,7 @@ async fn lost_history_is_reported_and_restored() {
     let apply = ["change", "apply", "--dir", &dir, &change];
     for flags in [&["--dry-run"][..], &["--timeout", "1"]] {
         let waits = ctl(75, &[&apply[..], flags].concat()).await;
-        assert!(waits.contains("0 of the members that stay hold epoch 0"), "{waits}");
+        assert!(waits.contains("0 of the remaining members store the history of epoch 0"), "{waits}");
     }
     ctl(0, &[&apply[..], &["--force"]].concat()).await;
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
@@ -127,7 +127,7 @@ async fn a_damaged_old_epoch_stops_nothing() {
     cluster.ready(0).await.unwrap();
     let mut new = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut new).await.unwrap(), mail());
-    let has_fetched = async || cluster.log(0).contains("the epoch is fetched").then_some(());
+    let has_fetched = async || cluster.log(0).contains("fetched the history of a past epoch").then_some(());
     eventually("the history from the others", has_fetched).await.unwrap();
     proves_alone(&mut cluster, 0, &people, &mut sealed).await;
 }
@@ -212,7 +212,8 @@ async fn a_byzantine_source_cannot_spoil_history() {
     cluster.launch(0).unwrap();
     let has_tried_both = async || {
         let log = cluster.log(0);
-        (log.contains("was not fetched from n4") && log.contains("the epoch is fetched")).then_some(())
+        (log.contains("could not be fetched from n4") && log.contains("fetched the history of a past epoch"))
+            .then_some(())
     };
     eventually("a fetch from each kind of member", has_tried_both).await.unwrap();
     serving.abort();

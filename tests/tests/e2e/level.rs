@@ -22,7 +22,10 @@ async fn a_cluster_goes_to_the_next_level() {
     cluster.launch(3).unwrap();
     cluster.ready(3).await.unwrap();
     let status = cluster.ctl("upgrade status").await.unwrap();
-    assert!(String::from_utf8_lossy(&status.out).contains("All can go to level 4"), "{status:?}");
+    assert!(
+        String::from_utf8_lossy(&status.out).contains("All servers support feature level 4"),
+        "{status:?}"
+    );
 
     let finished = cluster.ctl("upgrade finish").await.unwrap();
     assert!(finished.code == Some(0) && finished.out == b"the cluster is at level 4\n", "{finished:?}");

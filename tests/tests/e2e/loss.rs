@@ -32,11 +32,13 @@ async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) 
     .unwrap();
     let out = text(&part);
     let key_part = ["share", "key-part", "--dir", &dir, "--out", &out];
-    assert!(ctl(1, &[&key_part[..], &[&text(other)]].concat()).await.contains("is under a passphrase"));
+    assert!(
+        ctl(1, &[&key_part[..], &[&text(other)]].concat()).await.contains("is encrypted with a passphrase")
+    );
     let member = text(&cluster.nodes[0].config.with_file_name("identity.key"));
     let refused = ctl(1, &[&key_part[..], &["--operator", &member, &text(&copy)]].concat()).await;
     assert!(refused.contains("is no operator's"), "{refused}");
-    assert!(ctl(0, &[&key_part[..], &[&text(&copy)]].concat()).await.contains("the share of n3"));
+    assert!(ctl(0, &[&key_part[..], &[&text(&copy)]].concat()).await.contains("the share backup of n3"));
     assert_eq!(fs::metadata(&part).unwrap().permissions().mode() & 0o777, 0o600);
     let quoted: String =
         fs::read_to_string(&part).unwrap().lines().flat_map(|line| ["> ", line, "\r\n"]).collect();
@@ -47,7 +49,7 @@ async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) 
     let refused =
         ctl(1, &[&init[..], &["--copy", &text(&copy), "--passphrase-file", &text(passphrase)]].concat())
             .await;
-    assert!(refused.contains("is under the operators' keys"), "{refused}");
+    assert!(refused.contains("is encrypted with the operators' keys"), "{refused}");
     copy
 }
 

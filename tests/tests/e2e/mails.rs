@@ -264,7 +264,7 @@ fn no_files(desk: &Desk) {
         (1, "identity install @sender.id /dev/zero".to_owned(), "/dev/zero"),
         (1, "identity install @sender.id @none".to_owned(), "none"),
         (1, format!("open {RECIPIENT} @."), "Is a directory"),
-        (4, "verify --cluster %cluster.trust /dev/zero".to_owned(), "/dev/zero: this is no proof"),
+        (4, "verify --cluster %cluster.trust /dev/zero".to_owned(), "/dev/zero: this is not a proof"),
         (4, "verify --cluster %cluster.trust @none".to_owned(), "proof"),
         (1, "verify --cluster @none @none".to_owned(), "none"),
     ] {

@@ -122,7 +122,7 @@ async fn leaving() {
         let leader = cluster.leader().await.ok()?;
         let (name, other) = (&cluster.nodes[leader].name, &cluster.nodes[(leader + 1) % 4].name);
         let wrong = of(&cluster, &format!("member step-down {other}")).await;
-        (wrong.code == Some(1) && wrong.err.contains(&format!("does not lead; {name} does"))).then_some(())
+        (wrong.code == Some(1) && wrong.err.contains(&format!("is not the leader; {name} is"))).then_some(())
     };
     eventually("the word that another leads", wrong).await.unwrap();
     let nobody = of(&cluster, "member step-down n9").await;
@@ -134,7 +134,7 @@ async fn leaving() {
         let name = cluster.nodes[leader].name.clone();
         let changed = of(&cluster, &format!("member step-down {name} -o json")).await;
         // Or the others need longer for an election than the command waits.
-        let whys = ["does not lead", "no leader is known", "no other member leads after"];
+        let whys = ["is not the leader", "no known leader", "no other member became leader within"];
         let is_other = whys.iter().any(|why| changed.err.contains(why));
         assert!(changed.code == Some(0) || is_other, "{changed:?}\n{}", cluster.log(leader));
         (changed.code == Some(0)).then_some((leader, name, changed))
@@ -171,7 +171,7 @@ async fn leaving() {
     let third = (0..4).find(|node| *node != leader && *node != gone).unwrap();
     let refused = needed(&cluster, &cluster.nodes[third].name).await;
     assert!(
-        refused.err.contains("only 1 of the members could take part in a verdict, and it takes 3"),
+        refused.err.contains("only 1 members that are ready to sign, but the quorum is 3"),
         "{}",
         refused.err
     );
@@ -191,7 +191,7 @@ async fn leaving() {
 
     // It may lead again: here nobody else may.
     for other in (0..4).filter(|other| *other != leader) {
-        let words = format!("member drain {} --even-so", cluster.nodes[other].name);
+        let words = format!("member drain {} --force", cluster.nodes[other].name);
         let drained = of(&cluster, &words).await;
         assert_eq!(drained.code, Some(0), "{drained:?}");
     }
@@ -292,7 +292,9 @@ async fn locking() {
     assert_eq!(status.code, Some(2), "{status:?}");
     let said = String::from_utf8(status.out).unwrap();
     assert!(
-        said.contains("its share is closed; it does not sign: its share is locked; `fairpostctl share open`"),
+        said.contains(
+            "its key share is unavailable, so it does not sign: its key share is locked; unlock it with"
+        ),
         "{said}"
     );
 
@@ -302,7 +304,7 @@ async fn locking() {
     share_is(&cluster, NODE, ShareState::Closed).await;
     let refused = of_share(&format!("open --config {path} --passphrase-file {wrong}"), b"").await;
     assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert!(refused.err.contains("the passphrase is not the right one"), "{}", refused.err);
+    assert!(refused.err.contains("wrong passphrase"), "{}", refused.err);
     assert_eq!(cluster.status(NODE).await.unwrap().share(), ShareState::Closed);
 
     // From elsewhere with an operator's key, the passphrase on standard input; another member may not.
@@ -330,7 +332,7 @@ async fn locking() {
     cluster.stop(NODE).await.unwrap();
     cluster.launch(NODE).unwrap();
     share_is(&cluster, NODE, ShareState::Closed).await;
-    assert!(cluster.log(NODE).contains("the share stays closed"), "{}", cluster.log(NODE));
+    assert!(cluster.log(NODE).contains("the key share remains locked"), "{}", cluster.log(NODE));
 
     // And it can have its old file back.
     let cleared =
@@ -415,7 +417,7 @@ async fn renewing() {
     // A file that speaks for somebody else changes nothing; the old file and a signal do.
     fs::copy(config(&cluster, 1).tls, config(&cluster, NODE).tls).unwrap();
     cluster.signal(NODE, "HUP").unwrap();
-    let said = async || cluster.log(NODE).contains("the TLS certificate stays as it is").then_some(());
+    let said = async || cluster.log(NODE).contains("failed to reload the TLS certificate").then_some(());
     eventually("the node's word that it keeps its certificate", said).await.unwrap();
     assert_eq!(end(&cluster).await, second);
     fs::write(config(&cluster, NODE).tls, &old).unwrap();
@@ -480,7 +482,10 @@ async fn looking() {
     assert!(levels(&ill, "quorum").contains(&(String::new(), "warning".into())), "{ill:?}");
     let text = of(&cluster, "doctor").await;
     let text = String::from_utf8(text.out).unwrap();
-    assert!(text.contains("run `chmod 0600` on it") && text.contains("-> does it run there?"), "{text}");
+    assert!(
+        text.contains("run `chmod 0600` on it") && text.contains("-> check that the server is running"),
+        "{text}"
+    );
     fs::set_permissions(&identity, fs::Permissions::from_mode(0o600)).unwrap();
     // A second one down, and the first one's witness store gone.
     cluster.stop(2).await.unwrap();
@@ -491,7 +496,7 @@ async fn looking() {
     assert!(levels(&worse, "share").contains(&("n4".into(), "failure".into())), "{worse:?}");
     let alone = of(&cluster, "member step-down").await;
     // One of the two may still think that it leads.
-    let said = [(Some(1), "no leader is known"), (Some(3), "an election takes 3")];
+    let said = [(Some(1), "no known leader"), (Some(3), "an election requires 3")];
     assert!(said.iter().any(|(code, why)| alone.code == *code && alone.err.contains(why)), "{alone:?}");
     fs::rename(&away, &store).unwrap();
     let log = store.with_file_name("log");
@@ -555,5 +560,5 @@ async fn looking() {
     }
     let again = of(&cluster, &words).await;
     assert_eq!(again.code, Some(1), "{again:?}");
-    assert!(again.err.contains("is there already") && fs::read(&out).unwrap() == bytes, "{}", again.err);
+    assert!(again.err.contains("already exists") && fs::read(&out).unwrap() == bytes, "{}", again.err);
 }

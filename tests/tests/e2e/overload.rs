@@ -102,7 +102,7 @@ async fn an_outage_under_load_sheds_and_recovers() {
             // Version 0.1.0-2 calls for an era after 10 s.
             until_metric(&cluster, 0, "fairpost_standstill_seconds", |seconds| seconds >= 15.0).await;
             let again = redeem_once(&cluster, &channel, &people.recipient, &mails[0].1).await.unwrap_err();
-            assert!(again.message().starts_with("this node is overloaded"), "{again}");
+            assert!(again.message().starts_with("this server is overloaded"), "{again}");
             until_metric(&cluster, 0, "fairpost_admission_window", |window| window < 64.0).await;
             let id = cluster.trust.cluster();
             get_proof(&channel, id, &people.sender, stored.nro()).await.expect("stored proofs are not shed");

@@ -94,7 +94,7 @@ async fn story() {
     let metrics = cluster.metrics(NODE).await.unwrap();
     assert!(metrics.lines().any(|line| line == "fairpost_share_usable 0"), "{metrics}");
     let log = cluster.log(NODE);
-    assert!(log.contains("this node was rolled back: a member holds what it signed"), "{log}");
+    assert!(log.contains("data was rolled back: a member has a newer signature"), "{log}");
 
     // The other three are a quorum, and this one serves what it has.
     for node in OTHERS {
@@ -162,8 +162,8 @@ async fn forgetting() {
     voted(&cluster, 0).await;
     let data = Config::load(&cluster.nodes[NODE].config).unwrap().data;
     for (lost, share, says) in [
-        (data.join("log"), ShareState::Working, "its log was set back, or lost"),
-        (data.clone(), ShareState::Closed, "and here is none"),
+        (data.join("log"), ShareState::Working, "its Raft log was rolled back or lost"),
+        (data.clone(), ShareState::Closed, "but found none"),
     ] {
         cluster.stop(NODE).await.unwrap();
         // The file that says whose folder it is stays: without it the node would take the disk for one that is not mounted.

@@ -54,8 +54,8 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
         assert_eq!(opened.unwrap(), mail());
         let logs: Vec<String> = (0..4).map(|node| cluster.log(node)).collect();
         let says = |what: &str| logs.iter().filter(|log| log.contains(what)).count();
-        assert!(says("does not vote") >= 2, "two nodes saw the entry too late");
-        assert!(says("a later round was opened") >= 1, "a later round decided");
+        assert!(says("refusing to vote") >= 2, "two nodes saw the entry too late");
+        assert!(says("opened a new voting round") >= 1, "a later round decided");
         for node in 0..4 {
             let client =
                 Client::new(cluster.trust.clone(), Options { first: Some(node), ..options }).unwrap();

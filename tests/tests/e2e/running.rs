@@ -110,7 +110,7 @@ async fn what_a_node_has_begun_it_finishes_before_it_stops(cluster: &mut Cluster
     eventually("the receipt in the leader's log", ordered).await.unwrap();
     let told = Instant::now();
     cluster.signal(asked, "TERM").unwrap();
-    let stops = async || cluster.log(asked).get(said..)?.contains("asked to stop").then_some(());
+    let stops = async || cluster.log(asked).get(said..)?.contains("shutdown requested").then_some(());
     eventually("the node's word that it stops", stops).await.unwrap();
     for node in others {
         cluster.signal(node, "CONT").unwrap();
@@ -284,7 +284,7 @@ async fn a_node_without_its_witness_store_signs_nothing(
     lose(cluster, 0, Store::Witness).await;
     let said = async || {
         let status = cluster.status(0).await.ok()?;
-        status.not_ready_because.contains("witness store").then_some(status)
+        status.not_ready_because.contains("witness database").then_some(status)
     };
     let status = eventually("the reason why the node is not ready", said).await.unwrap();
     assert_eq!((status.ready, status.share()), (false, ShareState::Closed));
@@ -293,7 +293,7 @@ async fn a_node_without_its_witness_store_signs_nothing(
         assert_eq!(cluster.health(0, service).await.unwrap(), ServingStatus::NotServing, "{service:?}");
     }
     let log = cluster.log(0);
-    assert!(log.contains("serves and signs nothing"), "{log}");
+    assert!(log.contains("still answers, but does not sign"), "{log}");
     has_proof(cluster, 0, people, first).await;
 
     // The other three are a quorum, whichever node is asked.

@@ -11,7 +11,7 @@ use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{ForwardRequest, NodeStatus, State};
 use fairpost_node::config::Config;
 use fairpost_node::store::Store;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
@@ -43,7 +43,7 @@ async fn opened(cluster: &Cluster, people: &People, node: usize) -> SealedMail {
 
 /// Has whoever leads order an entry that decides nothing.
 async fn order_nothing(cluster: &Cluster) {
-    let invalid = Demand { verdict: Verdict::Released, nro: vec![7], evidence: Some(vec![7]) };
+    let invalid = PartyCommand { verdict: Verdict::Released, nro: vec![7], evidence: Some(vec![7]) };
     let command = Command::Party(invalid).to_bytes();
     let ordered = async || {
         let leader = cluster.leader().await.ok()?;
@@ -133,8 +133,7 @@ async fn behind_a_purged_log_nodes_come_back_by_verified_snapshots() {
     let log = cluster.log(3);
     let said = |what: &str| log.lines().filter(|line| line.contains(what)).count();
     // A slow node may need more than one.
-    let (snapshots, skipped) =
-        (said("a snapshot was verified"), said("came by snapshot and were never seen"));
+    let (snapshots, skipped) = (said("a snapshot was verified"), said("entries that arrived in a snapshot"));
     assert!(
         (1..=snapshots).contains(&skipped),
         "entries that never were here are passed over together:\n{log}"
@@ -154,8 +153,8 @@ async fn behind_a_purged_log_nodes_come_back_by_verified_snapshots() {
     cluster.ready(leader).await.unwrap();
     level(&cluster, leader, other).await;
     let log = cluster.log(leader);
-    assert!(log.contains("the ledger was lost behind the purged log"), "{log}");
-    assert!(log.contains("the ledger is back: this node takes part again"), "{log}");
+    assert!(log.contains("the ledger was lost and the Raft log is already purged"), "{log}");
+    assert!(log.contains("the ledger is restored: this server has rejoined"), "{log}");
     for sealed in missed.iter().chain([&early, &together]) {
         has_proof(&cluster, leader, &people, sealed).await;
     }
@@ -185,7 +184,7 @@ async fn a_node_that_has_lost_its_ledger_does_not_deny_what_it_held() {
     let data = Config::load(&cluster.nodes[1].config).unwrap().data;
     fs::remove_dir_all(data.join(Store::Log.name())).unwrap();
     cluster.launch(1).unwrap();
-    denies_nothing(&cluster, &people, &sealed, "catches up").await;
+    denies_nothing(&cluster, &people, &sealed, "is catching up").await;
 }
 
 /// That node 1 says why it can't tell of an exchange, rather than that it is undecided.
@@ -224,9 +223,9 @@ async fn a_node_killed_while_it_takes_a_snapshot_starts_with_the_old_ledger_or_t
     let victim = (cluster.leader().await.unwrap() + 1) % 4;
     // At each step that it tells of, the process is killed as soon as the step is in its log.
     for step in [
-        "a quorum has signed the log of a snapshot",
+        "receiving a snapshot whose log a quorum has signed",
         "a snapshot was verified",
-        "the ledger is back",
+        "the ledger is restored",
         "serving",
     ] {
         cluster.stop(victim).await.unwrap();

@@ -109,7 +109,8 @@ async fn a_node_that_must_not_start_says_why_and_nothing_is_lost() {
     // The folder is in use now: a second process with ports of its own is refused, and the first works on.
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let second = wrong.config(|config| (config.listen, config.metrics_listen) = (any, None));
-    refused(&second, &["another fairpostd uses this folder", &wrong.right.data.display().to_string()]).await;
+    refused(&second, &["another fairpostd uses this directory", &wrong.right.data.display().to_string()])
+        .await;
     let client = cluster.client(0).unwrap();
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().verdict, Verdict::Released);
     let mut another = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
@@ -262,8 +263,8 @@ async fn a_wrong_passphrase_file_does_not_validate() {
     for (file, code, says) in [
         (None, 0, ""),
         (Some(right), 0, ""),
-        (Some(other), 1, "does not open the share"),
-        (Some("/nowhere".into()), 1, "does not open the share"),
+        (Some(other), 1, "does not unlock the key share"),
+        (Some("/nowhere".into()), 1, "does not unlock the key share"),
     ] {
         let config = wrong.config(|config| config.passphrase = file.clone());
         let ended =

@@ -45,14 +45,13 @@ async fn story() {
         code(verb, 64, "--dir");
     }
     code("doctor", 64, "--config");
-    code("share open --member n1", 64, "name --dir, or --cluster and --operator");
+    code("share open --member n1", 64, "specify --dir, or --cluster and --operator");
     code(&format!("member drain n9 --dir {here}"), 64, "the members are n1, n2, n3, n4");
 
     // Another cluster's operator is nobody here, and that is no outage.
     let strange =
         format!("--timeout 20 --cluster {here}/cluster.trust --operator {there}/operator/operator.key");
-    let refused =
-        "this operator's key is not one of this cluster's: only operators and members may call this";
+    let refused = "this key is not an operator key of this cluster: only operators and members may call this";
     let others = ASKING.into_iter().filter(|verb| *verb != "exchange list");
     for verb in others.chain(["member step-down", "audit"]) {
         code(&format!("{verb} {strange}"), 1, refused);
@@ -78,10 +77,10 @@ async fn story() {
         let ended = cluster.ctl("status").await.unwrap();
         let text = String::from_utf8(ended.out).unwrap();
         // If it was the leader that was stopped, there is another soon.
-        (ended.code == Some(2) && text.contains("refused to talk to")).then_some(text)
+        (ended.code == Some(2) && text.contains("refused the connection to")).then_some(text)
     };
     let text = eventually("the impostor's being refused", refused).await.unwrap();
-    assert!(text.contains("the certificate speaks for identity"), "{text}");
+    assert!(text.contains("the TLS certificate is bound to identity"), "{text}");
     other.stop(0).await.unwrap();
 
     // Nobody reads, or there is no room for what is said.
@@ -115,10 +114,10 @@ async fn story() {
     // The other of the two may have called an election meanwhile: then none leads.
     let alone = said(&format!("member step-down {PATIENT} {here}"), Stdio::piped());
     let (found, err) = (alone.status.code(), String::from_utf8_lossy(&alone.stderr));
-    let known = [(Some(3), "an election takes 3"), (Some(1), "no leader is known")];
+    let known = [(Some(3), "an election requires 3"), (Some(1), "no known leader")];
     assert!(known.iter().any(|(code, why)| found == *code && err.contains(why)), "{alone:?}");
     code(&format!("cert expiry {PATIENT} {here}"), 2, "does not answer");
-    code(&format!("doctor {PATIENT} {here}"), 2, "bring back the members above");
+    code(&format!("doctor {PATIENT} {here}"), 2, "bring the members listed above back up");
     for node in (1..4).filter(|node| *node != second) {
         cluster.stop(node).await.unwrap();
     }

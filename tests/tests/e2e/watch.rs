@@ -112,7 +112,7 @@ async fn a_watch_outlives_the_node_that_is_watched() {
     undecided(&mut watch).await;
     assert!(cluster.stop(WATCHED).await.unwrap().success());
     let log = cluster.log(WATCHED);
-    assert!(!log.contains("requests still under way are dropped"), "{log}");
+    assert!(!log.contains("dropping the requests that are still in flight"), "{log}");
     undecided(&mut watch).await;
     redeem(&cluster, &people, &mail).await;
     assert_eq!(decided(&mut watch).await.verdict, Verdict::Released);

@@ -29,11 +29,11 @@ async fn a_wrong_follower(world: &World, ahead: i64) -> anyhow::Result<bool> {
     // It names itself, and no healthy member.
     let why = async || {
         let why = world.status(node).await?.not_ready_because;
-        why.starts_with("this node's clock is wrong").then_some(why)
+        why.starts_with("this server's clock is wrong").then_some(why)
     };
     println!("{ahead:+} ms: not ready because {}", eventually("its alarm", why).await?);
     let log = world.cluster.log(leader);
-    ensure!(!log.contains("from a leader of"), "its question for the clocks was refused: {log}");
+    ensure!(!log.contains("is out of term order"), "its question for the clocks was refused: {log}");
     let client = world.cluster.client(leader)?;
     let longest = exchanges(world, &client, 10).await?;
     let kept = world.other_leader(usize::MAX).await? == leader;

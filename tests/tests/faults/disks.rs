@@ -142,7 +142,7 @@ scenario!(full_disks_end_no_proofs, async {
     }
     let alarmed = world.cluster.ctl("status").await?;
     ensure!(
-        String::from_utf8_lossy(&alarmed.out).contains("is full: it takes no new exchanges"),
+        String::from_utf8_lossy(&alarmed.out).contains("is full: it accepts no new exchanges"),
         "{alarmed:?}"
     );
     let hasty = Options { deadline: SOON, ..Options::default() };

@@ -54,7 +54,7 @@ scenario!(leaders_that_end_hand_over_their_lead_and_refuse_nobody, async {
         ensure!(open(&client, &world.people, &mut sealed).await? == mail(), "another mail came out");
         world.cluster.ended(leader).await?;
         let said = world.cluster.log(leader);
-        if said.contains("the lead is handed over") {
+        if said.contains("leadership transferred") {
             handed += 1
         } else {
             clumsy += 1

@@ -86,8 +86,8 @@ fn a_web_servers_certificate_is_judged() {
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj '/CN=Test CA' -days 90 -keyout ca.key -out ca.crt",
     );
     for (name, age, lasts, level, found) in [
-        ("localhost", 0, 90, "ok", "its certificate holds"),
-        ("localhost", 0, 9, "warning", "ends in "),
+        ("localhost", 0, 90, "ok", "its certificate is valid"),
+        ("localhost", 0, 9, "warning", "expires in "),
         ("localhost", 20, 10, "failure", "expired"),
         ("pickup.example.org", 0, 90, "failure", "not valid for name"),
     ] {

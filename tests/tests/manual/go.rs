@@ -1,4 +1,4 @@
-//! The guide's Go code signs requests as servers take them.
+//! The manual's Go code signs requests as servers take them.
 
 use std::fs;
 use std::process::Command;
@@ -9,9 +9,9 @@ use fairpost_tests::{Cluster, People, Settings};
 
 use crate::root;
 
-/// Compiles the guide's code beside `go/main.go`, which prints what it signs.
+/// Compiles the manual's code beside `go/main.go`, which prints what it signs.
 fn program(folder: &std::path::Path) -> std::path::PathBuf {
-    let guide = fs::read_to_string(root().join("docs/guide.md")).unwrap();
+    let guide = fs::read_to_string(root().join("docs/grpc.md")).unwrap();
     let code = guide.split_once("```go\n").unwrap().1.split_once("```").unwrap().0;
     fs::write(folder.join("request.go"), code).unwrap();
     for name in ["go.mod", "main.go"] {

@@ -59,7 +59,7 @@ async fn a_node_that_waits_for_its_ceremony_says_so() {
         get(at, "/readyz").await.body.contains("key ceremony").then_some(())
     };
     eventually("a node that waits for its ceremony", waits).await.unwrap();
-    let status = all_is_served(at, false, "[-] ceremony: it waits for the key ceremony").await;
+    let status = all_is_served(at, false, "[-] ceremony: it is waiting for the key ceremony").await;
     assert_eq!((&status["stage"], &status["cluster"]), (&"ceremony".into(), &serde_json::Value::Null));
     assert_eq!(status["node"]["name"], "n1");
     assert_eq!(status["checks"][0]["name"], "ceremony");

@@ -103,7 +103,7 @@ async fn days() {
     browser
         .shows(&[
             "Degraded",
-            "one thing needs a look",
+            "one alarm needs attention",
             "n4 does not answer",
             "3 of 4 can sign",
             "no more may fail",
@@ -116,7 +116,9 @@ async fn days() {
     let data = Config::load(&cluster.nodes[3].config).unwrap().data;
     fs::rename(data.join("witness"), data.with_file_name("witness")).unwrap();
     cluster.launch(3).unwrap();
-    browser.shows(&["Degraded", "n4: its share is closed; it does not sign", "3 of 4 can sign"]).await;
+    browser
+        .shows(&["Degraded", "n4: its key share is unavailable, so it does not sign", "3 of 4 can sign"])
+        .await;
     becomes(&browser, "n4", "closed").await;
     looks::are_good(&browser, "closed").await;
     let status = all_is_served(address(&cluster, 3), false, "[-] share: ").await;
@@ -142,7 +144,7 @@ async fn days() {
 
     // Another is silent: nobody knows why, and there is no quorum.
     cluster.signal(2, "STOP").unwrap();
-    browser.shows(&["No quorum", "it takes 3", "n3 does not answer: no answer within 1s"]).await;
+    browser.shows(&["No quorum", "but 3 are required", "n3 does not answer: no answer within 1s"]).await;
     // How long a silent member is waited for is asked where time does not matter: node/src/telemetry/members.rs.
     let page = get(at, "/").await;
     assert!(page.status == 200 && page.body.len() < 50_000, "{} bytes", page.body.len());
@@ -154,7 +156,7 @@ async fn days() {
     // The node itself is gone: the page stays, and says that it is old.
     assert_eq!(browser.console().await, Vec::<String>::new());
     cluster.kill(0).unwrap();
-    browser.shows(&["This node does not answer. What stands below was so when it last did."]).await;
+    browser.shows(&["This server does not answer. This page shows its last known state."]).await;
     browser.picture("stale").await;
 }
 
@@ -255,7 +257,9 @@ async fn fenced() {
 
     let browser = Browser::start(Scripts::On).await;
     browser.go(&format!("http://{}/", address(&cluster, 0))).await;
-    browser.shows(&["Degraded", "n4: its share is closed; it does not sign", "rolled back"]).await;
+    browser
+        .shows(&["Degraded", "n4: its key share is unavailable, so it does not sign", "rolled back"])
+        .await;
     becomes(&browser, "n4", "closed").await;
     looks::are_good(&browser, "fenced").await;
     assert_eq!(browser.console().await, Vec::<String>::new());

@@ -1,4 +1,4 @@
-//! Servers go from a released version to today's, back to it, and forward again, one at a time, as docs/operating.md says, while people use
+//! Servers go from a released version to today's, back to it, and forward again, one at a time, as docs/upgrade.md says, while people use
 //! the clients of both versions. Nobody gets an error, and nothing that was decided is lost.
 
 #![allow(
@@ -95,7 +95,10 @@ impl Site {
             let line = format!("member step-down --to {}", self.cluster.nodes[(leader + 1) % 4].name);
             let chosen = ctl(&self.cluster, &self.new, &line).await;
             assert_ne!(chosen.code, Some(0), "{chosen:?}");
-            chosen.err.contains("runs a version that can't choose who leads next").then_some(())
+            chosen
+                .err
+                .contains("runs a version that can't transfer leadership to a specific member")
+                .then_some(())
         };
         eventually("the word that nobody can be chosen", chosen).await.unwrap();
         let stepped =

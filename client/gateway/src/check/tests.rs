@@ -344,10 +344,10 @@ fn the_manual_names_every_key() {
     );
     let mut all = Vec::new();
     keys(&serde_json::to_value(Provider::new().config(&tables)).unwrap(), "", &mut all);
-    let manual =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference.md"))
-            .unwrap();
-    let (_, manual) = manual.split_once("### The mail gateway\n").unwrap();
+    let manual = std::fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/gateway-configuration.md"),
+    )
+    .unwrap();
     let missing: Vec<_> = all.iter().filter(|key| !manual.contains(&format!("`{key}`"))).collect();
     assert!(all.len() > 25 && missing.is_empty(), "{missing:?} of {all:?}");
 }

@@ -31,10 +31,16 @@ pub(super) struct New {
     /// The file for the key; it must not exist. Only its owner may read it.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
+    /// Do nothing, and exit with 0, if the file exists.
+    #[arg(long)]
+    if_missing: bool,
 }
 
 impl New {
     fn run(self) -> anyhow::Result<Exit> {
+        if self.if_missing && self.out.exists() {
+            return Ok(Exit::Done);
+        }
         let (text, public) = fairpost_gateway::vault::generate_key();
         create_secret(&self.out, text.as_bytes())?;
         print(&format!("{public}\n"))?;

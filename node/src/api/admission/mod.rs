@@ -47,7 +47,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::{ConnectInfo, Connection, Places, Source};
+use fairpost_api::tls::{ConcurrencyLimit, ConnectInfo, Connection, Source};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::request;
@@ -55,14 +55,14 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tonic::{Request, Status};
 
-use self::layer::Arrival;
+use self::layer::ArrivalPermit;
 use self::refusals::{RETRY, Refusals};
 use self::window::Window;
 use super::error;
 use crate::config::Limits;
 pub use crate::contact::Party;
-use crate::host::fair::{Bound, Bounds, Full};
-use crate::host::turns::{Turn, Turns, off_thread};
+use crate::host::fair_queue::{LimitScope, QueueFull, QueueLimits};
+use crate::host::fair_semaphore::{FairPermit, FairSemaphore, off_thread};
 
 /// How many refusals are remembered, and how many are held back at once.
 const REFUSALS: usize = 4096;
@@ -75,11 +75,11 @@ const BEGINNING: usize = 32;
 /// How often a node that stops looks whether it has finished.
 const LOOK: Duration = Duration::from_millis(20);
 /// Members sign shares for each other: how many chunks of them may wait.
-const SHARES: Bound = Bound { working: usize::MAX, held: 4096 };
+const SHARES: LimitScope = LimitScope { working: usize::MAX, held: 4096 };
 
 /// Who asks, among those who come from one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Who {
+pub(crate) enum ClientId {
     /// Somebody over the connection with this number, who has not proven anything yet.
     Connection(u64),
     /// Somebody whose request was found to hold.
@@ -90,7 +90,7 @@ pub(crate) enum Who {
 pub(crate) struct Client {
     pub(crate) source: Source,
     connection: Option<Arc<Connection>>,
-    arrival: Option<Arrival>,
+    arrival: Option<ArrivalPermit>,
 }
 
 impl Client {
@@ -102,18 +102,18 @@ impl Client {
         Self::from(info, arrival)
     }
 
-    fn from(info: &ConnectInfo, arrival: Option<Arrival>) -> Self {
+    fn from(info: &ConnectInfo, arrival: Option<ArrivalPermit>) -> Self {
         let connection = Some(Arc::clone(&info.connection));
         Self { source: info.remote_addr.ip().into(), connection, arrival }
     }
 
     /// Who it is as far as is proven, going by what the request claims.
-    fn claims(&self, signed: &[u8]) -> Who {
-        let Some(connection) = &self.connection else { return Who::Connection(u64::MAX) };
+    fn claims(&self, signed: &[u8]) -> ClientId {
+        let Some(connection) = &self.connection else { return ClientId::Connection(u64::MAX) };
         // Parsing has a price as well: who has proven nothing is not even asked for a name.
         let claimed = connection.has_proven_any().then(|| signer(signed)).flatten();
         let proven = claimed.filter(|key| connection.has_proven(key));
-        proven.map_or(Who::Connection(connection.number()), |key| Who::Party(Party::Certified(key)))
+        proven.map_or(ClientId::Connection(connection.number()), |key| ClientId::Party(Party::Certified(key)))
     }
 }
 
@@ -123,20 +123,20 @@ fn signer(signed: &[u8]) -> Option<KeyId> {
 }
 
 /// A turn to begin: the next of its source begins when it is dropped.
-pub(crate) type Beginning = Turn<Source, u64>;
+pub(crate) type ParsePermit = FairPermit<Source, u64>;
 
 /// A turn at work, for as long as it is kept.
-pub(crate) type Working = Turn<Source, Who>;
+pub(crate) type WorkPermit = FairPermit<Source, ClientId>;
 
 pub struct Admission {
     pub(crate) window: Window,
     /// Among a source's connections.
-    begins: Turns<Source, u64>,
-    checks: Turns<Source, Who>,
-    work: Turns<Source, Who>,
-    shares: Turns<u16, ()>,
-    refusals: Mutex<Refusals<Source, Option<Who>>>,
-    held_back: Arc<Places<Source>>,
+    begins: FairSemaphore<Source, u64>,
+    checks: FairSemaphore<Source, ClientId>,
+    work: FairSemaphore<Source, ClientId>,
+    shares: FairSemaphore<u16, ()>,
+    refusals: Mutex<Refusals<Source, Option<ClientId>>>,
+    held_back: Arc<ConcurrencyLimit<Source>>,
     clock: fn() -> Instant,
 }
 
@@ -150,44 +150,47 @@ impl Admission {
         let cores = available_parallelism().map_or(1, usize::from);
         let (all, source, party) =
             (limits.concurrent_requests, limits.requests_per_source, limits.requests_per_party);
-        let bound = |working: usize, held| Bound { working: working.max(1), held };
+        let bound = |working: usize, held| LimitScope { working: working.max(1), held };
         // As many as can have arrived.
-        let begins = Bounds {
+        let begins = QueueLimits {
             lane: bound(BEGINNING, limits.requests_per_connection as usize),
             group: bound(BEGINNING, source.saturating_mul(2)),
             all: bound(usize::MAX, all.saturating_mul(2)),
         };
-        let checks =
-            Bounds { lane: bound(cores / 2, party), group: bound(cores, source), all: bound(cores, all) };
-        let work = Bounds {
+        let checks = QueueLimits {
+            lane: bound(cores / 2, party),
+            group: bound(cores, source),
+            all: bound(cores, all),
+        };
+        let work = QueueLimits {
             lane: bound(limits.working_per_party, party),
             group: bound(source, source),
             all: bound(all, all),
         };
-        let shares = Bounds {
-            lane: Bound { working: cores, ..SHARES },
+        let shares = QueueLimits {
+            lane: LimitScope { working: cores, ..SHARES },
             group: SHARES,
             all: bound(cores, SHARES.held),
         };
         Arc::new(Self {
             window: Window::new(all),
-            begins: Turns::new(begins),
-            checks: Turns::new(checks),
-            work: Turns::new(work),
-            shares: Turns::new(shares),
+            begins: FairSemaphore::new(begins),
+            checks: FairSemaphore::new(checks),
+            work: FairSemaphore::new(work),
+            shares: FairSemaphore::new(shares),
             refusals: Mutex::new(Refusals::new(REFUSALS)),
-            held_back: Places::new(REFUSALS_PER_SOURCE, REFUSALS),
+            held_back: ConcurrencyLimit::new(REFUSALS_PER_SOURCE, REFUSALS),
             clock,
         })
     }
 
     /// Waits until a stranger's request may begin.
-    pub(crate) async fn begin(&self, client: &Client) -> Result<Beginning, Status> {
+    pub(crate) async fn begin(&self, client: &Client) -> Result<ParsePermit, Status> {
         let connection = client.connection.as_ref().map_or(u64::MAX, |connection| connection.number());
         let turn = tokio::time::timeout(BEGIN, self.begins.take(client.source, connection));
-        match turn.await.unwrap_or(Err(Full::Group)) {
+        match turn.await.unwrap_or(Err(QueueFull::Group)) {
             Ok(turn) => Ok(turn),
-            Err(full) => Err(self.refuse(client, Some(Who::Connection(connection)), full).await),
+            Err(full) => Err(self.refuse(client, Some(ClientId::Connection(connection)), full).await),
         }
     }
 
@@ -203,12 +206,14 @@ impl Admission {
             Ok(turn) => turn,
             Err(full) => return Err(self.refuse(client, Some(who), full).await),
         };
-        off_thread(turn, check).await.map_err(|_| error::unavailable("the node stops; ask another"))?
+        off_thread(turn, check)
+            .await
+            .map_err(|_| error::unavailable("the server is shutting down; try another server"))?
     }
 
     /// Waits for the turn at work of whoever's request it is that this client has sent, and that was found to hold.
-    pub(crate) async fn work(&self, client: &Client, who: Who) -> Result<Working, Status> {
-        if let (Some(connection), Who::Party(Party::Certified(key))) = (&client.connection, who) {
+    pub(crate) async fn work(&self, client: &Client, who: ClientId) -> Result<WorkPermit, Status> {
+        if let (Some(connection), ClientId::Party(Party::Certified(key))) = (&client.connection, who) {
             connection.prove(key);
         }
         match self.work.take(client.source, who).await {
@@ -224,33 +229,36 @@ impl Admission {
         sign: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
         let turn = self.shares.take(member, ()).await;
-        let turn =
-            turn.map_err(|_| error::overloaded("too many shares, votes and checks are asked for", RETRY))?;
-        off_thread(turn, sign).await.map_err(|_| error::unavailable("the node stops; ask another"))
+        let turn = turn.map_err(|_| {
+            error::overloaded("too many concurrent requests for signature shares, votes and checks", RETRY)
+        })?;
+        off_thread(turn, sign)
+            .await
+            .map_err(|_| error::unavailable("the server is shutting down; try another server"))
     }
 
     /// The answer to what does not fit: at once, or, for who was told to wait and did not, when it should have come.
-    async fn refuse(&self, client: &Client, who: Option<Who>, full: Full) -> Status {
+    async fn refuse(&self, client: &Client, who: Option<ClientId>, full: QueueFull) -> Status {
         // While it is held back it takes nobody's place.
         if let Some(arrival) = &client.arrival {
             arrival.leave();
         }
         let what = match (full, who) {
-            (Full::Lane, Some(Who::Party(Party::Certified(_)))) => {
-                "too many requests of this key are under way"
+            (QueueFull::Lane, Some(ClientId::Party(Party::Certified(_)))) => {
+                "too many concurrent requests for this signing key"
             }
-            (Full::Lane, Some(Who::Party(Party::NamedBy(_)))) => {
-                "too many requests of this sender's recipients without a certificate are under way"
+            (QueueFull::Lane, Some(ClientId::Party(Party::NamedBy(_)))) => {
+                "too many concurrent requests from this sender's recipients without a certificate"
             }
-            (Full::Lane, _) => "too many requests of this connection are under way",
-            (Full::Group, _) => "too many requests from this address are under way",
-            (Full::All, _) => "too many requests are under way",
+            (QueueFull::Lane, _) => "too many concurrent requests on this connection",
+            (QueueFull::Group, _) => "too many concurrent requests from this address",
+            (QueueFull::All, _) => "too many concurrent requests",
         };
         self.overloaded(client, who, what).await
     }
 
     /// The answer to what does not fit, when it is time for it.
-    pub(crate) async fn overloaded(&self, client: &Client, who: Option<Who>, what: &str) -> Status {
+    pub(crate) async fn overloaded(&self, client: &Client, who: Option<ClientId>, what: &str) -> Status {
         let refusal = self.refusals.lock().refuse(client.source, who, (self.clock)());
         if !refusal.hold.is_zero() {
             match (self.held_back.take(client.source), &client.connection) {

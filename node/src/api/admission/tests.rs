@@ -62,17 +62,17 @@ async fn a_key_is_a_client_where_a_signature_of_it_has_held_and_nowhere_else() {
     let (world, admission) = (World::new(), at_once(&Limits::default()));
     let [own, foreign] = [&world.sender, &world.recipient].map(|person| signed(&world, person));
     let (here, elsewhere) = (client(1), client(1));
-    let nobody = |client: &Client| Who::Connection(client.connection.as_ref().unwrap().number());
+    let nobody = |client: &Client| ClientId::Connection(client.connection.as_ref().unwrap().number());
     assert_eq!(here.claims(&own), nobody(&here));
     let [sender, recipient] =
         [&world.sender, &world.recipient].map(|person| chain::key_id(&person.key.verifying_key()));
-    let party = Who::Party(Party::Certified(sender));
+    let party = ClientId::Party(Party::Certified(sender));
     drop(admission.work(&here, party).await.unwrap());
     assert_eq!(here.claims(&own), party);
     assert_eq!(here.claims(&foreign), nobody(&here));
     assert_eq!(elsewhere.claims(&own), nobody(&elsewhere));
     // Whom only a sender names has proven nothing for anybody.
-    drop(admission.work(&elsewhere, Who::Party(Party::NamedBy(recipient))).await.unwrap());
+    drop(admission.work(&elsewhere, ClientId::Party(Party::NamedBy(recipient))).await.unwrap());
     assert_eq!(elsewhere.claims(&foreign), nobody(&elsewhere));
 }
 
@@ -91,11 +91,11 @@ fn is_bounded<T>(ask: impl Fn(&Client) -> BoxFuture<'static, Result<T, Status>>)
     };
     let [first, second, other] = [1, 1, 2].map(client);
     assert_eq!([refused(&first), refused(&first)], ["", ""]);
-    assert!(refused(&first).starts_with("too many requests of this connection are under way"));
+    assert!(refused(&first).starts_with("too many concurrent requests on this connection"));
     assert_eq!(refused(&second), "");
-    assert!(refused(&second).starts_with("too many requests from this address are under way"));
+    assert!(refused(&second).starts_with("too many concurrent requests from this address"));
     assert_eq!(refused(&other), "");
-    assert!(refused(&other).starts_with("too many requests are under way"));
+    assert!(refused(&other).starts_with("too many concurrent requests;"));
 }
 
 #[tokio::test]
@@ -213,8 +213,8 @@ async fn refusals_do_not_slow_what_a_source_begins() {
 
 /// Requests that all come from one source, over several connections, and how far they are at a gate.
 struct Flood<'a> {
-    waiting: VecDeque<BoxFuture<'a, Result<Working, Full>>>,
-    working: VecDeque<Working>,
+    waiting: VecDeque<BoxFuture<'a, Result<WorkPermit, QueueFull>>>,
+    working: VecDeque<WorkPermit>,
     refused: usize,
 }
 
@@ -222,7 +222,7 @@ struct Flood<'a> {
 const FLOOD: (usize, usize) = (8, 100);
 
 impl<'a> Flood<'a> {
-    fn at(gate: &'a Turns<Source, Who>) -> Self {
+    fn at(gate: &'a FairSemaphore<Source, ClientId>) -> Self {
         let clients = [(); FLOOD.0].map(|()| client(1));
         let mut flood = Self { waiting: VecDeque::new(), working: VecDeque::new(), refused: 0 };
         for client in clients.iter().flat_map(|client| std::iter::repeat_n(client, FLOOD.1)) {

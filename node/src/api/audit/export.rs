@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::Place;
+use fairpost_api::tls::Slot;
 use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
 use fairpost_proto::evidence_log::{Header, frame};
 use fairpost_proto::ids::KeyId;
@@ -144,7 +144,7 @@ impl Export {
 /// The pieces of an export, each read when it is asked for; its place is free at the end.
 pub(in crate::api) fn stream(
     export: impl Pieces,
-    place: Place<KeyId>,
+    place: Slot<KeyId>,
     stop: watch::Receiver<bool>,
 ) -> BoxStream<'static, Result<ExportEvidenceResponse, Status>> {
     let first = Some((export, place, stop));

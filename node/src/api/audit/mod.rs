@@ -6,7 +6,7 @@
 //!   data.
 //! - Every export of the log and every look-up of addresses is logged by this server.
 //! - The cost of a call is bounded: a response scans a limited number of leaves, a stream reads only as fast as its
-//!   client, and each operator has a concurrency limit ([`Places`]). All reads run on background threads.
+//!   client, and each operator has a concurrency limit ([`ConcurrencyLimit`]). All reads run on background threads.
 
 pub(super) mod export;
 mod list;
@@ -16,7 +16,7 @@ mod show;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{Place, Places};
+use fairpost_api::tls::{ConcurrencyLimit, Slot};
 use fairpost_api::v1::audit_server::Audit;
 use fairpost_api::v1::{
     ExchangeDetails, ExportEvidenceRequest, ExportEvidenceResponse, GetExchangeRequest, ListExchangesRequest,
@@ -62,8 +62,8 @@ pub struct AuditService {
     gate: Authenticator,
     engines: Engines,
     history: history::Handle,
-    calls: Arc<Places<KeyId>>,
-    exports: Arc<Places<KeyId>>,
+    calls: Arc<ConcurrencyLimit<KeyId>>,
+    exports: Arc<ConcurrencyLimit<KeyId>>,
     halted: watch::Receiver<bool>,
 }
 
@@ -74,15 +74,16 @@ impl AuditService {
         history: history::Handle,
         halted: watch::Receiver<bool>,
     ) -> Self {
-        let (calls, exports) = (Places::new(CALLS.0, CALLS.1), Places::new(EXPORTS.0, EXPORTS.1));
+        let (calls, exports) =
+            (ConcurrencyLimit::new(CALLS.0, CALLS.1), ConcurrencyLimit::new(EXPORTS.0, EXPORTS.1));
         Self { gate, engines, history, calls, exports, halted }
     }
 
     fn enter<T>(
         &self,
         request: &Request<T>,
-        places: &Arc<Places<KeyId>>,
-    ) -> Result<(KeyId, Place<KeyId>), Status> {
+        places: &Arc<ConcurrencyLimit<KeyId>>,
+    ) -> Result<(KeyId, Slot<KeyId>), Status> {
         let operator = self.gate.operator_alone(request)?;
         let full = || error::overloaded("too many concurrent audit requests", RETRY);
         Ok((operator, places.take(operator).ok_or_else(full)?))

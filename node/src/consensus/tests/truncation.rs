@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{self, Command, Demand};
+use fairpost_proto::entry::{self, Command, PartyCommand};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -145,7 +145,7 @@ impl Node {
 
     /// Has seen the receipt of this exchange.
     async fn see_receipt(&self, number: u8, seen: Timestamp) -> Receipt {
-        let Demand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
+        let PartyCommand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
         let receipt = Receipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
         self.witness.put_receipt(&self.world.exchange(number), &receipt).await.unwrap();
         receipt
@@ -281,7 +281,7 @@ impl Order {
 }
 
 impl Resubmitter for Order {
-    fn bring_in(&self, demand: Demand) -> BoxFuture<'static, Result<(), String>> {
+    fn bring_in(&self, demand: PartyCommand) -> BoxFuture<'static, Result<(), String>> {
         if self.lies(usize::from(demand.verdict == Verdict::Expired)) {
             return Box::pin(async { Ok(()) });
         }

@@ -8,7 +8,7 @@ use fairpost_api::tls::Credentials;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{GetClosingRequest, GetClosingResponse};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
@@ -76,7 +76,7 @@ struct Answers {
 
 enum Finding {
     Decided(VerdictRecord),
-    Undecided { inherited: InheritedState, evidence: Vec<Demand>, receipt: Option<Receipt> },
+    Undecided { inherited: InheritedState, evidence: Vec<PartyCommand>, receipt: Option<Receipt> },
 }
 
 impl StateImporter {
@@ -192,16 +192,16 @@ impl StateImporter {
     fn judge(&self, exchange: ExchangeId, Answers { all, own }: &Answers) -> Result<Finding, Error> {
         let certificates: Vec<_> = all.iter().map(|answer| self.certificate(exchange, answer)).collect();
         let evidence = all.iter().flat_map(|answer| answer.evidence.iter().take(EVIDENCE));
-        let evidence: Vec<Demand> = evidence
+        let evidence: Vec<PartyCommand> = evidence
             .filter_map(|bytes| {
                 if let Ok(Command::Party(demand)) = Command::parse(bytes) { Some(demand) } else { None }
             })
             .collect();
         let named = |leaf: &Leaf| {
             let digests =
-                |demand: &Demand| (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of));
+                |demand: &PartyCommand| (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of));
             let found = evidence.iter().find(|demand| digests(demand) == (leaf.nro, leaf.evidence));
-            found.map(|demand| Demand { verdict: leaf.verdict, ..demand.clone() })
+            found.map(|demand| PartyCommand { verdict: leaf.verdict, ..demand.clone() })
         };
         let records = self.records_with_token(exchange, all);
         if let Some(shown) = records.first() {
@@ -281,10 +281,10 @@ impl StateImporter {
         &self,
         exchange: ExchangeId,
         seen: Timestamp,
-        all: &'a [Demand],
-    ) -> Option<&'a Demand> {
+        all: &'a [PartyCommand],
+    ) -> Option<&'a PartyCommand> {
         all.iter().filter(|demand| demand.verdict == Verdict::Released).find(
-            |Demand { verdict, nro, evidence }| {
+            |PartyCommand { verdict, nro, evidence }| {
                 let is_timely = |nro: Signed<Nro>| {
                     nro.payload().terms.exchange() == exchange && seen < nro.payload().terms.expires
                 };

@@ -27,12 +27,12 @@ fn history(log: &[u8]) -> Digest {
     Digest::of(log)
 }
 
-fn landmarks(log: &[u8]) -> Vec<Landmark> {
+fn landmarks(log: &[u8]) -> Vec<LedgerPoint> {
     let ends = (1..=log.len()).rev();
-    ends.map(|end| Landmark { sequence: end as u64, history: history(&log[..end]) }).collect()
+    ends.map(|end| LedgerPoint { sequence: end as u64, history: history(&log[..end]) }).collect()
 }
 
-fn has(log: &[u8], landmark: &Landmark) -> bool {
+fn has(log: &[u8], landmark: &LedgerPoint) -> bool {
     let end = usize::try_from(landmark.sequence).unwrap();
     log.get(..end).is_some_and(|log| history(log) == landmark.history)
 }
@@ -50,20 +50,20 @@ struct Cluster<'w> {
 }
 
 impl Cluster<'_> {
-    fn sign(&self, member: u16, number: u32, landmarks: Vec<Landmark>) -> Signed<Call> {
+    fn sign(&self, member: u16, number: u32, landmarks: Vec<LedgerPoint>) -> Signed<Call> {
         let call = Call { era: EraId::new(&self.view, number), clock: after(0), landmarks };
         let member = usize::from(member);
         Signed::sign(call, self.world.key(member), &self.world.identities[member])
     }
 
-    fn begun(&self, starter: u16, start: Start) -> Beginning {
+    fn begun(&self, starter: u16, start: Start) -> EraOrigin {
         let starter = usize::from(starter);
         let signed = Signed::sign(start, self.world.key(starter), &self.world.identities[starter]);
         era::check(&self.view, &signed).unwrap()
     }
 
     /// A member goes back to what it has of where this era begins.
-    fn begin(&mut self, member: u16, beginning: &Beginning) {
+    fn begin(&mut self, member: u16, beginning: &EraOrigin) {
         let honest = &mut self.members[usize::from(member)];
         let common = beginning.landmarks.iter().find(|landmark| has(&honest.log, landmark));
         honest.log.truncate(common.map_or(0, |landmark| usize::try_from(landmark.sequence).unwrap()));
@@ -71,7 +71,7 @@ impl Cluster<'_> {
     }
 
     /// They call until an era begins; gives how.
-    fn era(&mut self, liar: Liar) -> Option<Beginning> {
+    fn era(&mut self, liar: Liar) -> Option<EraOrigin> {
         for _ in 0..60 {
             self.now += Duration::from_secs(1);
             let own: Vec<_> = (0..LIAR)

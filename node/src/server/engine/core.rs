@@ -57,7 +57,7 @@ struct Stores {
     log: consensus::LogStore,
     witness: witness::store::Store,
     signing: SigningState,
-    era: Option<fairpost_proto::era::Beginning>,
+    era: Option<fairpost_proto::era::EraOrigin>,
 }
 
 pub(super) async fn start(

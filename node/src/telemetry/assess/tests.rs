@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairpost_proto::chain::Anchor;
-use fairpost_proto::view::{Constitution, View};
+use fairpost_proto::view::{ClusterConfig, View};
 
 use super::*;
 use crate::testing::{World, anchor};
@@ -15,7 +15,7 @@ pub(super) fn view() -> View {
 /// Four members, of which one may be compromised, and these authorities.
 fn view_with(anchors: Vec<Anchor>) -> View {
     let constitution = World::new().view.constitution().clone();
-    View::genesis("test", Constitution { anchors, ..constitution }).unwrap()
+    View::genesis("test", ClusterConfig { anchors, ..constitution }).unwrap()
 }
 
 /// Four nodes that are well; n2 leads.

@@ -3,7 +3,7 @@ use std::path::Path;
 
 use fairpost_proto::entry::Entry;
 use fairpost_proto::merkle;
-use fairpost_proto::misconduct::Voted;
+use fairpost_proto::misconduct::LeafVote;
 
 use super::*;
 use crate::ledger::State;
@@ -57,8 +57,8 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     let forged = Signed::sign(*world.vote(2, 7, other).payload(), world.key(2), &world.identities[3]);
     blame.votes([honest(), forged]);
     let elsewhere = world.vote(2, 7, |vote| vote.cluster = fairpost_proto::ids::ClusterId::new([1; 32]));
-    assert!(!blame.convict(Act::Roots(Box::new([honest(), elsewhere]))));
-    assert!(!blame.convict(Act::Roots(Box::new([honest(), world.vote(2, 8, other)]))));
+    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), elsewhere]))));
+    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), world.vote(2, 8, other)]))));
     assert_eq!(kinds(blame), []);
 
     for _ in 0..3 {
@@ -73,11 +73,11 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     let voted = |verdict| {
         let ballot = [leaf(verdict).hash()];
         let vote = world.vote(2, 7, |vote| vote.ballot = merkle::root(&ballot));
-        Voted { leaf: leaf(verdict), vote, proof: merkle::inclusion(&ballot, 0).unwrap() }
+        LeafVote { leaf: leaf(verdict), vote, proof: merkle::inclusion(&ballot, 0).unwrap() }
     };
     let both = [Verdict::Released, Verdict::Expired].map(voted);
-    assert!(blame.convict(Act::Leaves(Box::new(both.clone()))));
-    assert!(!blame.convict(Act::Leaves(Box::new(both))));
+    assert!(blame.convict(Equivocation::Leaves(Box::new(both.clone()))));
+    assert!(!blame.convict(Equivocation::Leaves(Box::new(both))));
     let head = |time| {
         let (batch, previous) = (Digest::of(b"batch"), Digest::of(b"previous"));
         let cluster = world.view.cluster();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::entry::{Demand, Entry};
+use fairpost_proto::entry::{Entry, PartyCommand};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::level::Level;
@@ -65,7 +65,7 @@ pub(crate) trait EngineInputs {
     /// The first receipt that was seen for an exchange.
     fn receipt(&self, exchange: &ExchangeId) -> Result<Option<Receipt>, Self::Error>;
     /// Evidence for an exchange beside the ledger's: of branches that were left, and what came with certificates.
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Self::Error>;
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Self::Error>;
 
     /// The last entry of whose log a quorum has signed the root, as far as that is on disk.
     fn checkpoint(&self) -> u64;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::entry::{Demand, Opening};
+use fairpost_proto::entry::{Opening, PartyCommand};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -419,7 +419,7 @@ impl<F: EngineInputs> Engine<F> {
         &self,
         id: &ExchangeId,
         rounds: &[Exchange],
-        evidence: &[Demand],
+        evidence: &[PartyCommand],
     ) -> Result<Option<Timestamp>, F::Error> {
         let (view, facts) = (&self.past.member.view, &self.past.facts);
         let mut first = facts.receipt(id)?.map(|receipt| receipt.seen);
@@ -434,7 +434,7 @@ impl<F: EngineInputs> Engine<F> {
         }
         let Some(seen) = first else { return Ok(None) };
         let mut receipts = evidence.iter().filter(|demand| demand.verdict == Verdict::Released);
-        Ok(receipts.find_map(|Demand { verdict, nro, evidence }| {
+        Ok(receipts.find_map(|PartyCommand { verdict, nro, evidence }| {
             let created = Cose::<Nro>::parse(nro).ok()?.payload().terms.created;
             let seen = rules::receipt_seen(seen, created, view.parameters().skew);
             let level = facts.level(view);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::misconduct::Voted;
+use fairpost_proto::misconduct::LeafVote;
 use fairpost_proto::round::Acknowledgement;
 use fairpost_proto::vote::Certificate;
 
@@ -105,7 +105,7 @@ impl<F: EngineInputs> Engine<F> {
     }
 
     /// The votes for the leaf by which an exchange stands.
-    pub(crate) fn voted(&mut self, stood: &ExchangeStatus) -> Result<Vec<Voted>, F::Error> {
+    pub(crate) fn voted(&mut self, stood: &ExchangeStatus) -> Result<Vec<LeafVote>, F::Error> {
         Ok(self.look_up(stood, |tally, place| Some(tally.voted(place)))?.unwrap_or_default())
     }
 }

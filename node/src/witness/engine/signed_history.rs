@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ed25519_dalek::SigningKey;
 use fairpost_proto::chain;
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::round::{Acknowledgement, Statement};
@@ -162,15 +162,15 @@ impl<F: EngineInputs> SignedHistory<F> {
 
     /// The evidence that this member has for an exchange: that of each of its rounds, what it had in branches that it left, what came
     /// with certificates that were handed over, and a receipt that it kept.
-    pub(crate) fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, F::Error> {
+    pub(crate) fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, F::Error> {
         let rounds = self.facts.rounds(exchange)?;
         let rounds = rounds.into_iter().filter(|exchange| exchange.dropped.is_none());
-        let mut more: Vec<Demand> = rounds
-            .map(|Exchange { leaf, nro, evidence, .. }| Demand { verdict: leaf.verdict, nro, evidence })
+        let mut more: Vec<PartyCommand> = rounds
+            .map(|Exchange { leaf, nro, evidence, .. }| PartyCommand { verdict: leaf.verdict, nro, evidence })
             .collect();
         more.extend(self.facts.more_evidence(exchange)?);
         if let Some((nro, nrr)) = self.facts.receipt(exchange)?.and_then(|receipt| receipt.signed) {
-            more.push(Demand { verdict: Verdict::Released, nro, evidence: Some(nrr) });
+            more.push(PartyCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) });
         }
         let mut all = Vec::new();
         for demand in more {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::entry::{Command, Demand, Entry};
+use fairpost_proto::entry::{Command, Entry, PartyCommand};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::level::Level;
@@ -426,7 +426,7 @@ impl EngineInputs for Place {
         Ok(receipt.filter(|_| !self.is(Mutant::Receipts)))
     }
 
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Problem> {
+    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Problem> {
         // What it had in the other log it has kept.
         let local = self.0.borrow();
         let (logs, seen) = (local.logs.0.borrow(), &local.disk.seen);
@@ -434,7 +434,7 @@ impl EngineInputs for Place {
             let rounds = written.rounds.get(exchange).into_iter().flatten();
             rounds.filter(move |held| seen.contains_key(&(log, held.sequence)))
         });
-        let demand = |held: &Exchange| Demand {
+        let demand = |held: &Exchange| PartyCommand {
             verdict: held.leaf.verdict,
             nro: held.nro.clone(),
             evidence: held.evidence.clone(),

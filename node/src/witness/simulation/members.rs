@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::round::{Acknowledgement, Statement};
@@ -403,7 +403,7 @@ impl Honest {
         self.place.disk(|disk| disk.keep_token(exchange, verdict));
     }
 
-    pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &Demand) {
+    pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &PartyCommand) {
         let signed = demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr));
         let receipt = Receipt { seen: self.now(clock).clock, signed };
         self.place.disk(|disk| disk.see_receipt(exchange, receipt));
@@ -432,7 +432,7 @@ impl Honest {
         self.engine.statement(exchange, round).ok().flatten()
     }
 
-    pub(super) fn evidence(&self, exchange: &ExchangeId) -> Vec<Demand> {
+    pub(super) fn evidence(&self, exchange: &ExchangeId) -> Vec<PartyCommand> {
         self.past.evidence(exchange).unwrap()
     }
 

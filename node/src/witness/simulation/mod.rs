@@ -25,7 +25,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::level::Level;
@@ -63,7 +63,7 @@ struct Stage {
     world: Arc<World>,
     count: u8,
     /// By exchange and verdict.
-    commands: BTreeMap<(u8, Verdict), Demand>,
+    commands: BTreeMap<(u8, Verdict), PartyCommand>,
     exchanges: Vec<ExchangeId>,
 }
 

@@ -2,7 +2,7 @@
 //! next.
 
 use fairpost_proto::cbor::{Reader, Writer};
-use fairpost_proto::entry::Demand;
+use fairpost_proto::entry::PartyCommand;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::leaf::Round;
 use fairpost_proto::vote::Certificate;
@@ -74,7 +74,7 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         inherited: &InheritedState,
-        evidence: &[Demand],
+        evidence: &[PartyCommand],
         receipt: Option<Receipt>,
     ) -> Result<(), Error> {
         let (InheritedState { since, is_blocked, voted, certificate }, mut ops) =
@@ -84,7 +84,7 @@ impl Store {
         writer.uint(voted.map_or(0, Round::get).into());
         writer.bytes_or_null(certificate.as_ref().map(Certificate::to_bytes).as_deref());
         ops.put(META, key(exchange), writer.finish());
-        for Demand { verdict, nro, evidence } in evidence {
+        for PartyCommand { verdict, nro, evidence } in evidence {
             let record = write_demand(*verdict, nro, evidence.as_deref());
             ops.put(LEFT, left_key(exchange, Round::FIRST, &record), record);
         }

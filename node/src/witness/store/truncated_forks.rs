@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Demand, Opening};
+use fairpost_proto::entry::{Command, Opening, PartyCommand};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::leaf::Round;
@@ -186,7 +186,7 @@ impl Store {
     }
 
     /// The evidence for an exchange in branches that this server left.
-    pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<Demand>, Error> {
+    pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<PartyCommand>, Error> {
         let left = self.database.prefix(LEFT, exchange.as_bytes(), Order::Ascending)?;
         left.map(|entry| read_demand(&entry?.1)).collect()
     }
@@ -262,12 +262,12 @@ pub(super) fn write_demand(verdict: Verdict, nro: &[u8], evidence: Option<&[u8]>
     Writer::new().array(3).uint(u64::from(verdict.code())).bytes(nro).bytes_or_null(evidence).finish()
 }
 
-pub(crate) fn read_demand(bytes: &[u8]) -> Result<Demand, Error> {
+pub(crate) fn read_demand(bytes: &[u8]) -> Result<PartyCommand, Error> {
     let mut reader = Reader::new(bytes);
     reader.array_of("evidence from a truncated fork", 3, "3")?;
     let code = reader.uint()?;
     let verdict = u8::try_from(code).ok().and_then(Verdict::from_code).ok_or_else(|| damaged("a verdict"))?;
     let (nro, evidence) = (reader.bytes()?.to_vec(), reader.bytes_or_null()?.map(<[u8]>::to_vec));
     reader.finish()?;
-    Ok(Demand { verdict, nro, evidence })
+    Ok(PartyCommand { verdict, nro, evidence })
 }

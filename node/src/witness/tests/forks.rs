@@ -1,7 +1,7 @@
 //! A log that forks, and the member that is alone with its branch.
 
 use bytes::Bytes;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::ids::{Digest, Span, Verdict};
 
 use super::cluster::{Cluster, Fault, MEMBERS, Member, commit};
@@ -347,7 +347,7 @@ async fn who_has_an_earlier_verdict_gives_its_share_on_a_later_certificate_that_
     }
     cluster.certified(&[3], &exchange).await;
     // The others have seen a receipt as well, and open a round of which member 3 never hears.
-    let Demand { nro, evidence, .. } = cluster.world.command(1, Verdict::Released);
+    let PartyCommand { nro, evidence, .. } = cluster.world.command(1, Verdict::Released);
     let (nrr, mut statements) = (evidence.unwrap(), Vec::new());
     for Member { witness, .. } in &cluster.members[..3] {
         witness.saw_receipt(&exchange, after(12), nro.clone(), nrr.clone()).await.unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use fairpost_proto::entry::{Command, Demand, Entry};
+use fairpost_proto::entry::{Command, Entry, PartyCommand};
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::leaf::Leaf;
 use futures::future::BoxFuture;
@@ -139,9 +139,9 @@ async fn a_ledger_knows_what_it_had_when_the_log_was_applied_so_far() {
 }
 
 /// One command that decides nothing, and two that decide something each.
-fn three(world: &World) -> [Demand; 3] {
+fn three(world: &World) -> [PartyCommand; 3] {
     let (withdrawn, released) = (world.command(1, Verdict::Withdrawn), world.command(2, Verdict::Released));
-    [Demand { nro: b"no NRO".to_vec(), ..withdrawn.clone() }, withdrawn, released]
+    [PartyCommand { nro: b"no NRO".to_vec(), ..withdrawn.clone() }, withdrawn, released]
 }
 
 #[tokio::test(flavor = "multi_thread")]

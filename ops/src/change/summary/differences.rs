@@ -104,7 +104,7 @@ mod tests {
     use fairpost_proto::ids::{Span, Timestamp};
     use fairpost_proto::threshold;
     use fairpost_proto::trust::Trust;
-    use fairpost_proto::view::Constitution;
+    use fairpost_proto::view::ClusterConfig;
 
     use super::*;
     use crate::blame::tests::dealt;
@@ -122,7 +122,7 @@ mod tests {
 
     fn trust() -> Trust {
         let (plain, shares) = dealt("demo");
-        let body = Constitution {
+        let body = ClusterConfig {
             operators: vec![key(101), key(102), key(103)],
             agreeing: 2,
             anchors: vec![authority(), authority()],

@@ -11,8 +11,8 @@
 //! Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and what
 //! a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
-use fairpost_node::epochs::closing::combine::{Summary, combine};
-use fairpost_node::ledger::round::{Choice, Known, choose};
+use fairpost_node::epochs::state_transfer::combine::{Summary, combine};
+use fairpost_node::ledger::round::{RoundDecision, StatementContent, choose};
 use fairpost_node::witness::rules::may_vote_on_inherited;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -205,12 +205,17 @@ impl Machine {
             let own = statement.certificate.filter(|it| it.epoch == epoch || self.0 == Without::Agreement);
             let inherited = statement.certificate.filter(|_| own.is_none() && self.0 != Without::Stating);
             let receipt = statement.has_receipt.then(time);
-            Known { certified: own.map(leaf), inherited: inherited.map(leaf), receipt, clock: time() }
+            StatementContent {
+                certified: own.map(leaf),
+                inherited: inherited.map(leaf),
+                receipt,
+                clock: time(),
+            }
         };
         match choose(&statements.iter().map(known).collect::<Vec<_>>(), Timestamp::MAX, FAULTS) {
-            Choice::Certified(leaf) => leaf.verdict,
-            Choice::Released(_) => Verdict::Released,
-            Choice::Unreleased(_) => Verdict::Expired,
+            RoundDecision::Certified(leaf) => leaf.verdict,
+            RoundDecision::Released(_) => Verdict::Released,
+            RoundDecision::Unreleased(_) => Verdict::Expired,
         }
     }
 

@@ -4,10 +4,10 @@
 //!
 //! Four servers, one of which lies: it signs and votes whatever serves. Anybody may ask any server to end its epoch so or so, at any time: two operators, or one
 //! whose command was cut off. Time passes in steps of ten seconds, and in each an exchange is created. Whether a server may sign is for the server's own rules to say
-//! ([`ending::is_in_time`]), and whose exchange it is ([`Tenure`]).
+//! ([`sign_next_view::is_in_time`]), and whose exchange it is ([`EpochOwnership`]).
 
-use fairpost_node::epochs::ending;
-use fairpost_node::ledger::{End, Owner, Tenure};
+use fairpost_node::epochs::sign_next_view;
+use fairpost_node::ledger::{EpochEnd, EpochOwnership, Owner};
 use fairpost_proto::ids::{Span, Timestamp};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
@@ -48,14 +48,15 @@ impl Server {
 
     /// Whether it votes for an exchange that was created then.
     fn votes_for(&self, created: u8, keeps_earliest: bool) -> bool {
-        let tenure = Tenure::default();
+        let tenure = EpochOwnership::default();
         if let Some((signed, heard)) = self.signed.zip(self.heard)
             && keeps_earliest
             && signed.view == heard.view
         {
             tenure.keep_promised_end(time(signed.from));
         }
-        let ends = |next: Option<Next>, is_agreed| next.map(|next| End { with: time(next.from), is_agreed });
+        let ends =
+            |next: Option<Next>, is_agreed| next.map(|next| EpochEnd { with: time(next.from), is_agreed });
         ends(self.signed, false).into_iter().chain(ends(self.heard, true)).for_each(|end| tenure.end(end));
         tenure.owner(time(created)) == Owner::This
     }
@@ -109,7 +110,7 @@ struct Machine(Without);
 impl Machine {
     fn may_sign(&self, state: &State, server: &Server, next: Next) -> bool {
         let is_free = server.signed.is_none() || self.0 == Without::OneWord && server.signed != Some(next);
-        let in_time = ending::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
+        let in_time = sign_next_view::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
         let joins = match self.0 {
             Without::Joining => false,
             Without::LookingBack => true,

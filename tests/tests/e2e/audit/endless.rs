@@ -101,7 +101,7 @@ pub(super) async fn a_log_without_an_end_keeps_no_audit_from_its_own(cluster: &C
     let liar = Liar { header: frame(&header.to_bytes()), asked: AtomicBool::new(false) };
     let server = Server::builder().add_service(AuditServer::new(liar));
     let serving = tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) });
-    for problem in ["entry 1 comes, and 2 belongs here", "it had no end after"] {
+    for problem in ["received entry 1, expected entry 2", "the download had not finished after"] {
         // It waits for a log as long as a few such times.
         let report = desk.json(2, "audit --dir % --timeout 5").await;
         assert_eq!((&report["state"], report["logs"].as_array().unwrap().len()), (&"incomplete".into(), 3));

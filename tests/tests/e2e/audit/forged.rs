@@ -115,7 +115,7 @@ pub(super) async fn what_nodes_contradict_each_other_in_is_shown_and_proved(desk
     }
     let text = desk.expect(4, line).await;
     assert!(
-        text.contains(&format!("CONVICTED {member}")) && text.contains("the logs part at entry"),
+        text.contains(&format!("CONVICTED {member}")) && text.contains("the logs diverge at entry"),
         "{text}"
     );
     assert!(desk.path(&format!("found/{member}-roots-2.proof")).exists(), "a proof that is there stays");

@@ -128,7 +128,7 @@ async fn verify_names_what_is_missing(desk: &Desk) {
     let gaps = async |directory: &str| {
         let line = format!("backup verify --cluster %cluster.trust @{directory}");
         let (report, text) = (desk.json(2, &line).await, desk.expect(2, &line).await);
-        assert!(text.contains("INCOMPLETE") && !text.contains("all of it holds"), "{text}");
+        assert!(text.contains("INCOMPLETE") && !text.contains("the backup is valid"), "{text}");
         assert_eq!((&report["valid"], &report["complete"]), (&json!(true), &json!(false)));
         each(&report["incomplete_epochs"], "epoch")
     };

@@ -14,12 +14,12 @@ use fairpost_api::v1::{
     CeremonyProgress, CeremonyStep, CeremonySuspectRequest, CeremonySuspectResponse, GetProgressRequest,
     GetTranscriptRequest, RaftMessage, SubmitRequest, SubmitResponse, TranscriptPart,
 };
-use fairpost_node::api::auth::Gate;
+use fairpost_node::api::auth::Authenticator;
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_ops::operator;
 use fairpost_proto::ceremony::{
-    Action, Ceremony, Context, Dealing, Kept, Kind, Message, Opening, Step, Transcript,
+    Action, Ceremony, Context, Dealing, Kind, MemberSecrets, Message, Opening, Step, Transcript,
 };
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -52,7 +52,7 @@ const HELD: usize = 4;
 /// The member that the test plays.
 struct Rogue {
     key: SigningKey,
-    kept: Option<Kept>,
+    kept: Option<MemberSecrets>,
     said: HashSet<Vec<u8>>,
 }
 
@@ -264,7 +264,7 @@ async fn a_member_that_goes_silent_half_way_is_awaited_and_another_attempt_can_b
     let lost = eventually("the node that has forgotten", async || {
         progress(&cluster, ROGUE).await.map(|progress| progress.lost).filter(|lost| !lost.is_empty())
     });
-    assert!(lost.await.unwrap().contains("what it kept for that is not there"));
+    assert!(lost.await.unwrap().contains("its saved DKG state is missing"));
     let made = super::ceremony(&cluster, &["--again"]).await;
     assert_eq!(made.code, Some(0), "{}", made.err);
     assert!(String::from_utf8(made.out).unwrap().contains("n4          has its share"));
@@ -274,7 +274,7 @@ async fn a_member_that_goes_silent_half_way_is_awaited_and_another_attempt_can_b
 /// Serves in the place of the rogue's node: it has finished, it says, and shows this transcript, but for the first time that it is
 /// asked. To operators; members get none.
 struct Boast {
-    gate: Gate,
+    gate: Authenticator,
     trust: Vec<u8>,
     transcript: watch::Receiver<Vec<u8>>,
     was_asked: AtomicBool,
@@ -346,18 +346,18 @@ async fn a_key_that_one_member_alone_shows_is_made_only_once_the_others_have_it(
     let (_, trust) = whole.check().unwrap();
 
     let (show, transcript) = watch::channel(b"no transcript".to_vec());
-    let gate = Gate::of_proposal(whole.proposal().proposal());
+    let gate = Authenticator::of_proposal(whole.proposal().proposal());
     let boast = Boast { gate, trust: trust.to_bytes(), transcript, was_asked: AtomicBool::new(false) };
     let serving = serve(&cluster, boast).await;
     // A broken connection and one liar are not two that lie.
-    let told = waits(&cluster, &["--timeout", "3"], "the transcript of n4 does not hold").await;
+    let told = waits(&cluster, &["--timeout", "3"], "transcript from n4 is invalid").await;
     assert!(told.contains("waiting for 1 of n4"), "{told}");
 
     show.send_replace(whole.to_bytes());
     let made = super::ceremony(&cluster, &[]).await;
     assert_eq!(made.code, Some(0), "{}", made.err);
     let told = String::from_utf8(made.out).unwrap();
-    assert!(told.contains("n4          took part, and has no share"), "{told}");
+    assert!(told.contains("n4          participated, but has no key share"), "{told}");
     serving.abort();
     works(&mut cluster, &[0, 1, 2]).await;
 }

@@ -267,7 +267,7 @@ async fn members_alone_choose_no_next_view() {
     let other_view = EndEpochRequest { log_size: 1, ..genuine.clone() };
     for request in [other_view, EndEpochRequest { operator_start: Vec::new(), ..genuine.clone() }] {
         let refused = server.end_epoch(request).await.unwrap_err();
-        assert_eq!(refused.message(), "no operator has asked for this next view");
+        assert_eq!(refused.message(), "no operator has requested this new cluster configuration");
     }
     server.end_epoch(genuine).await.unwrap();
 }

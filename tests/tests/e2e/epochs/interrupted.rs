@@ -20,7 +20,7 @@ async fn cluster() -> Cluster {
 async fn next_epoch_signs(cluster: &Cluster) {
     let dir = cluster.path().display().to_string();
     let fetched =
-        async || ctl(0, &["change", "fetch", "--dir", &dir]).await.contains("epoch 1 now").then_some(());
+        async || ctl(0, &["change", "fetch", "--dir", &dir]).await.contains("to epoch 1, from").then_some(());
     eventually("the next epoch", fetched).await.unwrap();
     fine(&dir).await;
 }
@@ -86,7 +86,7 @@ async fn no_new_share_ever_lies_in_clear() {
     let open = [&["share", "open"], &own[..]].concat();
     let opened = async || {
         let said = fairpost_tests::run("fairpostctl", &open, b"").await.ok()?;
-        (said.code == Some(0) && String::from_utf8_lossy(&said.out).contains("takes part")).then_some(())
+        (said.code == Some(0) && String::from_utf8_lossy(&said.out).contains("can participate")).then_some(())
     };
 
     let change = approved_refresh(&cluster).await;

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use fairpost::client::{Client, Error, Reason, Rejection};
 use fairpost_node::config::Config;
-use fairpost_node::keys::{CopyKey, Passphrase};
-use fairpost_ops::lineage;
+use fairpost_node::keys::{BackupKey, Passphrase};
+use fairpost_ops::local_epochs;
 use fairpost_ops::share::read_copy;
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::stage::patient;
@@ -28,7 +28,7 @@ async fn copies_the_newest_share(cluster: &Cluster) {
     let config = text(&cluster.nodes[0].config);
     let made = ctl(0, &["share", "copy", "--config", &config, "--passphrase-file", &text(&passphrase)]).await;
     fs::write(&copy, made).unwrap();
-    read_copy(&copy, cluster.trust.view(), CopyKey::Passphrase(&Passphrase::new(b"twelve words").unwrap()))
+    read_copy(&copy, cluster.trust.view(), BackupKey::Passphrase(&Passphrase::new(b"twelve words").unwrap()))
         .unwrap();
 }
 
@@ -67,7 +67,7 @@ async fn one_process_and_port_serve_every_epoch() {
     open(&client(), &people, &mut early).await.unwrap();
     let config = text(&cluster.nodes[0].config);
     let retire = ["node", "retire", "--config", &config, "--epoch", "0"];
-    assert!(ctl(1, &retire).await.contains("only an epoch that a change has ended"));
+    assert!(ctl(1, &retire).await.contains("only an epoch that a reconfiguration has ended"));
 
     refresh(&mut cluster).await;
     let (mut second, after_one) = (seal(), resources(&cluster, 0));
@@ -88,7 +88,7 @@ async fn one_process_and_port_serve_every_epoch() {
     );
 
     // What owners and scripts know from the first day goes on working.
-    assert!(ctl(0, &retire).await.contains("nothing is left to do"));
+    assert!(ctl(0, &retire).await.contains("no action is needed"));
     copies_the_newest_share(&cluster).await;
     assert!(ctl(0, &["config", "validate", "--config", &config]).await.contains("epochs/2"));
     ctl(0, &["cert", "renew", "--config", &config]).await;
@@ -106,7 +106,7 @@ async fn one_process_and_port_serve_every_epoch() {
     for server in 0..4 {
         cluster.stop(server).await.unwrap();
         let config = &cluster.nodes[server].config;
-        let data = Config::load(&lineage::newest(config).unwrap()).unwrap().data;
+        let data = Config::load(&local_epochs::newest(config).unwrap()).unwrap().data;
         (1..4).for_each(|member| drop(fs::remove_file(data.join(format!("claims-before-{member}")))));
         ctl(0, &["node", "retire", "--config", &text(config), "--epoch", "1", "--force"]).await;
     }

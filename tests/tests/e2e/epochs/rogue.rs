@@ -16,7 +16,7 @@ use fairpost_api::v1::{
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_ops::operator;
-use fairpost_proto::ceremony::{Action, Dealing, Kept, Message, Proof, ResharingTranscript};
+use fairpost_proto::ceremony::{Action, Dealing, MemberSecrets, Message, Proof, ResharingTranscript};
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
@@ -38,7 +38,7 @@ struct Rogue {
     key: SigningKey,
     /// Whether it deals another secret than its share. Else it shows another share than its new one.
     deals: bool,
-    kept: Mutex<Option<Kept>>,
+    kept: Mutex<Option<MemberSecrets>>,
 }
 
 impl Rogue {
@@ -157,7 +157,7 @@ async fn lying_dealers_and_newcomers_are_named() {
         let rogue = Rogue::serve(&cluster, &next, last, deals).await;
         let applied = cluster.apply(&mut next).await.unwrap();
         assert_eq!(applied.code, Some(0), "{applied:?}\n{}", next.log(0));
-        let named = format!("{named}: replace it in the next change");
+        let named = format!("{named}: replace it in the next reconfiguration");
         assert!(applied.err.contains(&named), "{}", applied.err);
         rogue.abort();
     }

@@ -17,7 +17,7 @@ use fairpost_node::config::Config;
 use fairpost_node::consensus::MAX_SUSPICIONS;
 use fairpost_proto::chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::entry::{Command, Demand};
+use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::ids::{ClusterId, Protocol, Verdict};
 use fairpost_proto::suspicion::Suspicion;
 use fairpost_tests::{Cluster, People, about};
@@ -81,7 +81,7 @@ pub(super) async fn only_those_who_may_are_let_in(cluster: &Cluster) {
 
     let nobody = ask(&connect(cluster, node(), None), group).await;
     let all: Vec<Status> = nobody.peer.into_iter().chain(nobody.consensus).chain(nobody.admin).collect();
-    assert_all("no certificate", &all, 9, Code::Unauthenticated, "asks for a TLS client certificate");
+    assert_all("no certificate", &all, 9, Code::Unauthenticated, "requires a TLS client certificate");
 
     let stranger = SigningKey::generate(&mut OsRng);
     let credentials = Credentials::generate(&stranger, &[], fairpost::now()).unwrap();
@@ -147,8 +147,12 @@ pub(super) async fn a_members_nonsense_fills_no_log(cluster: &Cluster) {
         peer.suspect(SuspectRequest { suspicions, command: vec![] }).await.unwrap();
     }
     let log = cluster.log(node).split_off(before);
-    assert!(log.contains("a Raft message is refused"), "{log}");
-    let about = log.lines().filter(|line| line.contains("refused") || line.contains("suspected"));
+    assert!(log.contains("rejected a Raft message"), "{log}");
+    let about = log.lines().filter(|line| {
+        ["refused", "rejected a Raft", "suspects", "suspecting", "complaint"]
+            .iter()
+            .any(|word| line.contains(word))
+    });
     // A busy cluster has other things to say, and not as much.
     assert!(about.count() < most && log.lines().count() < messages as usize, "{log}");
 }
@@ -179,7 +183,7 @@ async fn leads_on(cluster: &Cluster, people: &People) -> bool {
     let nothing = peer.forward(ForwardRequest::default()).await.unwrap().into_inner();
     assert_eq!(nothing.results, []);
     // As much as a call may have, and more than fits in an entry.
-    let demand = |evidence: usize| Demand {
+    let demand = |evidence: usize| PartyCommand {
         verdict: Verdict::Withdrawn,
         nro: vec![1; 24_000],
         evidence: (evidence > 0).then(|| vec![1; evidence]),
@@ -191,9 +195,9 @@ async fn leads_on(cluster: &Cluster, people: &People) -> bool {
         let status = cluster.status(leader).await.unwrap();
         status.role == "leader" && status.term == term
     };
-    if !refused.message().contains("go in an entry") {
+    if !refused.message().contains("the limit for one entry") {
         // Or it was elected just now, and what came before is still to be applied.
-        assert!(refused.message().contains("still under way") || !leads().await, "{refused:?}");
+        assert!(refused.message().contains("still in flight") || !leads().await, "{refused:?}");
         return false;
     }
 

@@ -126,7 +126,7 @@ pub(super) async fn a_deadline_is_kept_when_there_is_no_quorum(cluster: &mut Clu
         cluster.signal(node, "CONT").unwrap();
     }
     assert_eq!(status.code(), Code::DeadlineExceeded, "{status:?}");
-    assert!(status.message().contains("ask again") && status.message().contains("it is safe"), "{status:?}");
+    assert!(status.message().contains("retry") && status.message().contains("it is safe"), "{status:?}");
     assert!(status.get_details_retry_info().is_some_and(|info| info.retry_delay.is_some()));
 
     let client = cluster.client(0).unwrap();

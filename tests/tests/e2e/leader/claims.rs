@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fairpost_node::consensus::guard::AHEAD;
-use fairpost_node::consensus::message::{self, Append, Elect, LogId, Vote};
+use fairpost_node::consensus::message::{self, AppendRequest, ElectionRequest, LogId, Vote};
 use fairpost_node::consensus::transport::Error;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::grant::Grant;
@@ -26,8 +26,8 @@ pub(super) fn refused<T: std::fmt::Debug>(answer: Result<T, Error>, says: &str) 
 
 impl Stage {
     /// A heartbeat with this vote, and what is shown of its election.
-    async fn beat(&self, node: usize, vote: Vote, shown: Bytes) -> Result<message::Appended, Error> {
-        let heartbeat = Append { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+    async fn beat(&self, node: usize, vote: Vote, shown: Bytes) -> Result<message::AppendResponse, Error> {
+        let heartbeat = AppendRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
         append(&self.rogue.transport, node as u64, &heartbeat, shown).await
     }
 
@@ -74,9 +74,12 @@ async fn a_leader_whom_no_majority_granted_it_is_not_followed() {
         for node in [first, second] {
             refused(
                 stage.beat(node, Vote::new_committed(term, own), minority.clone()).await,
-                "shows 2 grants",
+                "presents 2 signed vote grants",
             );
-            refused(stage.beat(node, Vote::new_committed(term, own), Bytes::new()).await, "shows 0 grants");
+            refused(
+                stage.beat(node, Vote::new_committed(term, own), Bytes::new()).await,
+                "presents 0 signed vote grants",
+            );
         }
         let forged =
             show(&[(itself, rogue.grant(term)), (first, real.clone()), (second, stage.forged(second, term))]);
@@ -106,15 +109,17 @@ async fn no_term_that_a_member_calls_or_answers_with_ends_the_elections() {
         let far = last.leader_id.term + 2 * AHEAD;
         for node in stage.honest.clone() {
             for term in [u64::MAX, far] {
-                let elect = Elect { vote: Vote::new(term, own), last_log_id: Some(last) };
+                let elect = ElectionRequest { vote: Vote::new(term, own), last_log_id: Some(last) };
                 refused(call(&stage.rogue.transport, node as u64, &elect).await, "the term is");
             }
             let beat = stage.beat(node, Vote::new_committed(u64::MAX, own), Bytes::new()).await;
             refused(beat, "the term is");
-            let elect =
-                Elect { vote: Vote::new(2, own), last_log_id: Some(place(u64::MAX, own, last.index)) };
+            let elect = ElectionRequest {
+                vote: Vote::new(2, own),
+                last_log_id: Some(place(u64::MAX, own, last.index)),
+            };
             refused(call(&stage.rogue.transport, node as u64, &elect).await, "is 18446744073709551615");
-            let elect = Elect { last_log_id: Some(LogId { index: u64::MAX, ..last }), ..elect };
+            let elect = ElectionRequest { last_log_id: Some(LogId { index: u64::MAX, ..last }), ..elect };
             refused(call(&stage.rogue.transport, node as u64, &elect).await, "is 18446744073709551615");
         }
         // To the leader that sends it entries.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairpost_node::consensus::message::Appended;
+use fairpost_node::consensus::message::AppendResponse;
 use fairpost_proto::ids::Verdict;
 use fairpost_tests::{Settings, eventually, mail, open, prove};
 
@@ -26,7 +26,7 @@ async fn an_elected_leader_that_decides_otherwise_in_another_term_brings_about_o
         let withdrawn = stage.next(&reign, stage.withdrawal(&sealed));
         assert!(withdrawn.id() > released.id());
         let rewritten = reign.send(one, Some(withdrawn.before), vec![withdrawn.entry.clone()], None).await;
-        refused(rewritten.unwrap(), "contradicts entry");
+        refused(rewritten.unwrap(), "conflicts with the log");
         for node in two {
             reign.show(*node, &withdrawn).await.unwrap();
         }
@@ -59,7 +59,7 @@ async fn what_an_elected_leader_takes_back_before_it_is_committed_decides_nothin
         let released = stage.next(&reign, stage.receipt(&sealed));
         for node in &stage.honest[..2] {
             let sent = reign.send(*node, Some(released.before), vec![released.entry.clone()], None).await;
-            assert_eq!(sent.unwrap(), Ok(Appended::Success));
+            assert_eq!(sent.unwrap(), Ok(AppendResponse::Success));
         }
         // Nobody votes for what is not committed; the rogue does.
         stage.lend(&released, &stage.honest).await;

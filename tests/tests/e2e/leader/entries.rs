@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use fairpost_node::consensus::message::{Appended, Entry, EntryPayload, LogId, Membership};
+use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, LogId, Membership};
 use fairpost_node::consensus::{Member, Proposal};
 use fairpost_proto::entry::{self, Head};
 use fairpost_proto::ids::{ClusterId, Digest, Span, Verdict};
@@ -45,7 +45,7 @@ impl Stage {
         let (before, entry) = branch.add_other(reign.leader(), payload);
         for node in &self.honest {
             let sent = reign.send(*node, Some(before), vec![entry.clone()], Some(entry.log_id)).await;
-            assert_eq!(sent.unwrap(), Ok(Appended::Success), "node {node}");
+            assert_eq!(sent.unwrap(), Ok(AppendResponse::Success), "node {node}");
         }
     }
 
@@ -75,18 +75,18 @@ async fn what_an_elected_leader_sends_against_the_rules_is_not_stored() {
 
         // In the place of what is committed.
         let before = LogId { index: last.index - 1, ..last };
-        stage.refuse(&reign, Some(before), vec![blank(at(last.index))], "contradicts entry").await;
-        stage.refuse(&reign, None, vec![blank(at(0))], "contradicts entry").await;
+        stage.refuse(&reign, Some(before), vec![blank(at(last.index))], "conflicts with the log").await;
+        stage.refuse(&reign, None, vec![blank(at(0))], "conflicts with the log").await;
         // With a hole between them, and behind one.
         let gap = vec![blank(at(last.index + 1)), blank(at(last.index + 3))];
         stage.refuse_lie(&reign, Some(last), gap, "expected").await;
         for node in &stage.honest {
             let sent = reign.send(*node, Some(at(last.index + 7)), vec![blank(at(last.index + 8))], None);
-            assert_eq!(sent.await.unwrap(), Ok(Appended::Conflict));
+            assert_eq!(sent.await.unwrap(), Ok(AppendResponse::Conflict));
         }
         // Of a later leader than itself.
         let later = vec![blank(place(term + 1, own, last.index + 1))];
-        stage.refuse_lie(&reign, Some(last), later, "from a leader of").await;
+        stage.refuse_lie(&reign, Some(last), later, "is out of term order").await;
         // Members of its own.
         let members = |change: fn(&mut BTreeMap<u64, Member>)| {
             let all = (0..).zip(stage.cluster.trust.view().members());
@@ -106,7 +106,7 @@ async fn what_an_elected_leader_sends_against_the_rules_is_not_stored() {
         for change in foreign {
             let payload = EntryPayload::Membership(members(change));
             let entry = Entry { log_id: at(last.index + 1), payload };
-            stage.refuse_lie(&reign, Some(last), vec![entry], "and not the view's").await;
+            stage.refuse_lie(&reign, Some(last), vec![entry], "differs from the cluster's signed").await;
         }
         // Stamped in the future.
         let sealed = stage.seal();
@@ -114,12 +114,12 @@ async fn what_an_elected_leader_sends_against_the_rules_is_not_stored() {
         let future = fairpost::now().plus(skew).plus(Span::from_seconds(30));
         let ahead =
             branch.clone().add(&stage.rogue.identity, reign.leader(), future, &[stage.receipt(&sealed)]);
-        stage.refuse(&reign, Some(last), vec![ahead.unwrap().entry], "is stamped").await;
+        stage.refuse(&reign, Some(last), vec![ahead.unwrap().entry], "has the timestamp").await;
         assert_eq!(stage.ends().await, BTreeSet::from([last.index]), "nothing of all that is stored");
         // Committed further than there is anything.
         for node in &stage.honest {
             let sent = reign.send(*node, Some(last), vec![], Some(at(last.index + 1000))).await;
-            assert_eq!(sent.unwrap(), Ok(Appended::Success));
+            assert_eq!(sent.unwrap(), Ok(AppendResponse::Success));
         }
 
         // What is no entry, or follows another ledger: stored, and changes nothing.
@@ -186,7 +186,7 @@ async fn a_backdated_entry_of_an_elected_leader_gets_no_vote_and_its_exchange_is
         let vote = stage.rogue.vote_for(&page);
         for node in &stage.honest {
             stage.rogue.cast(&stage.cluster, *node, std::slice::from_ref(&vote)).await.unwrap();
-            let says = "does not vote";
+            let says = "refusing to vote";
             eventually(says, async || stage.cluster.log(*node).contains(says).then_some(())).await.unwrap();
         }
         assert_eq!(stage.tokens(&sealed).await, BTreeSet::new());
@@ -198,9 +198,9 @@ async fn a_backdated_entry_of_an_elected_leader_gets_no_vote_and_its_exchange_is
         assert_eq!(other.id(), page.id());
         eventually("the leader's conviction", async || {
             match reign.send(told, Some(other.before), vec![other.entry.clone()], None).await.unwrap() {
-                Ok(Appended::Success) => None,
+                Ok(AppendResponse::Success) => None,
                 answer => {
-                    refused(answer, "is convicted of misconduct");
+                    refused(answer, "is proven to be Byzantine");
                     Some(())
                 }
             }

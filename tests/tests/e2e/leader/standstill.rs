@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use fairpost_node::consensus::message::{Appended, EntryPayload};
+use fairpost_node::consensus::message::{AppendResponse, EntryPayload};
 use fairpost_tests::rogue::{Branch, Page, Reign};
 use fairpost_tests::{Settings, eventually};
 use futures::future::try_join_all;
@@ -40,7 +40,7 @@ async fn entries_of_two_terms_in_one_place_heal() {
             let (before, entry) = stage.branch.clone().add_other(reign.leader(), EntryPayload::Blank);
             let place = entry.log_id;
             let taken = reign.send(node, Some(before), vec![entry], Some(place)).await.unwrap();
-            assert_eq!(taken.unwrap(), Appended::Success);
+            assert_eq!(taken.unwrap(), AppendResponse::Success);
             place
         };
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();

@@ -16,7 +16,7 @@ async fn loss() {
     };
     ends("health --wait 60", 0).await;
     let nothing = ends("alarm acknowledge n4", 1).await;
-    assert!(nothing.contains("nothing is wrong with n4"), "{nothing}");
+    assert!(nothing.contains("n4 has no active alarm"), "{nothing}");
     ends("alarm acknowledge n9", 64).await;
 
     cluster.kill(3).unwrap();
@@ -33,7 +33,7 @@ async fn loss() {
     // As good as it can be; and whoever does not ask for that is told as ever.
     ends(&cluster, "health --acknowledged --wait 120", 0).await;
     let line = ends(&cluster, "health", 2).await;
-    assert!(line.contains("all that is wrong is acknowledged"), "{line}");
+    assert!(line.contains("all alarms are acknowledged"), "{line}");
     let status: Value = serde_json::from_str(&ends(&cluster, "status -o json", 2).await).unwrap();
     assert_eq!(status["alarm_details"][0]["alarm"], "no-answer", "{status:#}");
     assert_eq!(status["acknowledged"][0]["comment"], "gone", "{status:#}");
@@ -78,7 +78,7 @@ async fn a_node_tells_more_until_it_restarts() {
     eventually("more in the log", async || cluster.log(0).contains("DEBUG").then_some(())).await.unwrap();
     let wrong = of(&cluster, "debug log --member n1 a=b=c").await;
     assert_eq!(wrong.code, Some(1), "{wrong:?}");
-    assert!(wrong.err.contains("no filter for the log"), "{}", wrong.err);
+    assert!(wrong.err.contains("not a valid log filter"), "{}", wrong.err);
 
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();

@@ -212,13 +212,13 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     };
     let lies: [(&str, &str, Lie<'_>); 8] = [
         ("another NRO", "evidence", &|told| edit_exchange(told, &|exchange| exchange.nro.push(0))),
-        ("no evidence", "comes without its evidence", &|told| {
+        ("no evidence", "lacks its evidence", &|told| {
             let now = told.state.time;
             edit_exchange(told, &|exchange| *exchange = exchange.clone().drop_bytes(now));
         }),
-        ("a missing exchange", "has a leaf and no record", &|told| _ = told.records.remove(exchange)),
+        ("a missing exchange", "but has no record", &|told| _ = told.records.remove(exchange)),
         ("a missing block", "expected", &|told| _ = told.records.remove(block)),
-        ("another leaf", "its leaves make", &|told| {
+        ("another leaf", "its leaves give", &|told| {
             let mut parsed = Block::parse(&told.records[block].1).unwrap();
             let leaf = parsed.leaves.first_mut().unwrap();
             leaf.nro = fairpost_proto::ids::Digest::of(b"another");
@@ -227,7 +227,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
         ("a time to come", "skew ahead", &|told| {
             told.state.time = fairpost::now().plus(fairpost_proto::ids::Span::from_seconds(3600));
         }),
-        ("less than is here", "a fork", &|told| {
+        ("less than is here", "fork detected", &|told| {
             told.state.sequence -= 1;
         }),
         ("a record of no kind", "kind Some(9)", &|told| told.records[block].0 = 9),
@@ -235,7 +235,8 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     // Elected by too few, and by nobody.
     for granting in [&[0, LIAR][..], &[]] {
         let refused = send_after(head(&cluster, granting), &cluster, 0, whole.pack(), None).await;
-        let says = format!("shows {} grants for term {TERM}, and leads with 3", granting.len());
+        let says =
+            format!("presents {} signed vote grants for term {TERM}, but a leader needs 3", granting.len());
         assert!(refused.message().contains(&says), "{refused:?}");
     }
 
@@ -255,7 +256,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     last.index = 1_000_001;
     beyond.records[block].1 = last.to_bytes();
     let refused = send(&cluster, 0, beyond.pack(), None).await;
-    assert!(refused.message().contains("up to entry 1000000"), "{refused:?}");
+    assert!(refused.message().contains("end at entry 1000000"), "{refused:?}");
 
     // Cut off, changed on the way, and without an end.
     let packed = whole.pack();
@@ -278,7 +279,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     log.push(fairpost_proto::ids::Digest::of(b"a leaf of my own"));
     unsigned.state.log = log;
     let refused = send(&cluster, 1, unsigned.pack(), None).await;
-    assert!(refused.message().contains("0 members have signed"), "{refused:?}");
+    assert!(refused.message().contains("0 members confirmed"), "{refused:?}");
 
     // All the same: the others decide as before, and hear the leader that they chose.
     for node in 0..3 {
@@ -320,7 +321,10 @@ async fn exchanges_under_other_entries_and_a_wrong_last_head_are_refused_also_wh
     let mut peer = PeerClient::new(connect(&cluster, 1, 0));
     let short = GetVotesRequest { history: vec![7; 31], ..GetVotesRequest::default() };
     let refused = peer.get_votes(short).await.unwrap_err();
-    assert_eq!((refused.code(), refused.message()), (Code::InvalidArgument, "a history has 32 bytes"));
+    assert_eq!(
+        (refused.code(), refused.message()),
+        (Code::InvalidArgument, "a history digest must be 32 bytes long")
+    );
     let mut last = opened(&cluster, &people, 1).await;
     for node in [2, 3, 0] {
         last = opened(&cluster, &people, node).await;
@@ -368,7 +372,7 @@ async fn exchanges_under_other_entries_and_a_wrong_last_head_are_refused_also_wh
         told.arrange(lie);
         assert_eq!(told.state.log.root(), whole.state.log.root(), "{what}: it is what a quorum has signed");
         let refused = send_after(head(), &cluster, victim, told.pack(), None).await;
-        let says = format!("0 other members have committed entry {index} and had");
+        let says = format!("0 other members have committed entry {index} with");
         assert!(refused.message().contains(&says), "{what}: {refused:?}");
     }
     // Whereas the truth is taken even from a liar.

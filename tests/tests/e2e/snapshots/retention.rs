@@ -70,7 +70,7 @@ async fn signed_bytes_are_dropped_in_time_and_the_verdict_stays() {
     for node in [0, 1, 2, 3] {
         let refused = dropped(&cluster, &people, node, &old).await;
         assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
-        assert!(refused.message().contains("dropped at"), "{refused:?}");
+        assert!(refused.message().contains("deleted at"), "{refused:?}");
         stands(&cluster, &people, node, &old).await;
     }
     // A client hears the same of both: the verdict is proven, the proof is gone for good, and nobody is called a liar.

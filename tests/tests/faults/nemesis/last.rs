@@ -80,8 +80,7 @@ fn refusals(world: &World) -> BTreeMap<String, BTreeSet<usize>> {
     for node in 0..world.cluster.nodes.len() {
         let log = world.cluster.log(node);
         let lines = log.lines().filter(|line| {
-            line.contains("does not vote")
-                && (line.contains("was first seen") || line.contains("a receipt was seen"))
+            line.contains("refusing to vote") && (line.contains("arrived") || line.contains("arrival time"))
         });
         for line in lines {
             for exchange in line.split_whitespace().filter_map(|word| word.strip_prefix("exchange=")) {

@@ -14,7 +14,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use fairpost_api::tls::{ConnectInfo, UnderWay};
+use fairpost_api::tls::{ConnectInfo, InFlightGuard};
 use fairpost_api::v1::{admin_server, audit_server, ceremony_server, consensus_server, peer_server};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
@@ -22,12 +22,12 @@ use tonic::codegen::{Bytes, Service, http};
 use tonic::{Status, codegen::BoxFuture};
 use tower::Layer;
 
-use self::places::Allowance;
-pub(crate) use self::places::Arrival;
-pub use self::places::Arrivals;
+pub use self::places::ArrivalLimiter;
+pub(crate) use self::places::ArrivalPermit;
+use self::places::MemoryAllowance;
 use super::Client;
 use super::refusals::RETRY;
-use crate::api::body::{Part, seen};
+use crate::api::body_inspection::{BodyPart, seen};
 use crate::api::error;
 
 /// The services for members and operators alone.
@@ -44,21 +44,21 @@ fn is_apart(path: &str) -> bool {
     service.is_some_and(|service| APART.contains(&service))
 }
 
-impl<S> Layer<S> for Arrivals {
-    type Service = Arriving<S>;
+impl<S> Layer<S> for ArrivalLimiter {
+    type Service = ArrivalLimitService<S>;
 
-    fn layer(&self, service: S) -> Arriving<S> {
-        Arriving { service, arrivals: self.clone() }
+    fn layer(&self, service: S) -> ArrivalLimitService<S> {
+        ArrivalLimitService { service, arrivals: self.clone() }
     }
 }
 
 #[derive(Clone)]
-pub struct Arriving<S> {
+pub struct ArrivalLimitService<S> {
     service: S,
-    arrivals: Arrivals,
+    arrivals: ArrivalLimiter,
 }
 
-impl<S> Service<http::Request<Body>> for Arriving<S>
+impl<S> Service<http::Request<Body>> for ArrivalLimitService<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
         + Clone
@@ -87,9 +87,9 @@ where
                 // The body is not read: dropping the request ends its stream.
                 drop(request);
                 let what = if stranger {
-                    "too many requests from this address, or in all, are under way"
+                    "too many concurrent requests, from this address or in total"
                 } else {
-                    "too many requests of this identity are under way"
+                    "too many concurrent requests from this identity"
                 };
                 let mut client = Client::from(&info, None);
                 // No member's or operator's connection is cut for that.
@@ -108,9 +108,9 @@ where
         let next = self.service.clone();
         let mut service = std::mem::replace(&mut self.service, next);
         Box::pin(async move {
-            let response = if let Some(Allowance { reading, .. }) = &allowance {
+            let response = if let Some(MemoryAllowance { reading, .. }) = &allowance {
                 let mut turn = Arc::clone(reading).acquire_owned().await.ok();
-                let read = move |part: Part, is_last: bool| {
+                let read = move |part: BodyPart, is_last: bool| {
                     if is_last || matches!(part, Poll::Ready(None | Some(Err(_)))) {
                         turn.take();
                     }
@@ -143,7 +143,10 @@ where
                     Some(Ok(response)) => response?,
                     Some(Err(refused)) => return Ok(answer(refused, under_way)),
                     None => {
-                        let refused = error::overloaded("others have fewer requests under way", RETRY);
+                        let refused = error::overloaded(
+                            "request dropped to make room for clients with fewer concurrent requests",
+                            RETRY,
+                        );
                         return Ok(answer(refused, under_way));
                     }
                 }
@@ -155,12 +158,12 @@ where
     }
 }
 
-fn answer(status: Status, under_way: UnderWay) -> http::Response<Body> {
+fn answer(status: Status, under_way: InFlightGuard) -> http::Response<Body> {
     status.into_http::<Body>().map(|body| sent(body, None, under_way))
 }
 
 /// An answer, with what its request holds until it has gone out: nothing if it is a refusal.
-fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: UnderWay) -> Body {
+fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: InFlightGuard) -> Body {
     seen(body, move |part, _| {
         let _under_way = &under_way;
         let Some(leaving) = &leaving else { return part };
@@ -170,7 +173,7 @@ fn sent(body: Body, leaving: Option<Arc<Leaving>>, under_way: UnderWay) -> Body 
 
 /// Gives a request's place up when the last part of its answer has gone out.
 struct Leaving {
-    arrival: Arrival,
+    arrival: ArrivalPermit,
     /// For how many bytes more there is room, if it is a member's or an operator's.
     untaken: Option<Arc<Semaphore>>,
 }

@@ -5,15 +5,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairpost_api::limits;
-use fairpost_api::tls::{ConnectInfo, Connection, Place, Places, Source};
+use fairpost_api::tls::{ConcurrencyLimit, ConnectInfo, Connection, Slot, Source};
 use fairpost_proto::ids::KeyId;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::Instant;
 
 use crate::api::admission::Admission;
-use crate::api::auth::Gate;
-use crate::api::watch::Seat;
+use crate::api::auth::Authenticator;
+use crate::api::watch::WatchPermit;
 use crate::config::Limits;
 
 /// How many requests of one member or operator may be under way.
@@ -32,38 +32,38 @@ pub(super) const GRACE: Duration = Duration::from_secs(1);
 
 /// Bounds what is under way, for each source and in all, apart for members and operators.
 #[derive(Clone)]
-pub struct Arrivals(pub(super) Arc<Inner>);
+pub struct ArrivalLimiter(pub(super) Arc<Inner>);
 
 pub(super) struct Inner {
     pub(super) admission: Arc<Admission>,
-    pub(super) gate: Gate,
-    strangers: Arc<Places<Source>>,
-    endless: Arc<Places<Source>>,
-    known: Arc<Places<KeyId>>,
-    allowances: Mutex<HashMap<KeyId, Allowance>>,
+    pub(super) gate: Authenticator,
+    strangers: Arc<ConcurrencyLimit<Source>>,
+    endless: Arc<ConcurrencyLimit<Source>>,
+    known: Arc<ConcurrencyLimit<KeyId>>,
+    allowances: Mutex<HashMap<KeyId, MemoryAllowance>>,
     /// Strangers' requests, in order; and at how many those that are over are forgotten.
-    pub(super) noted: Mutex<(VecDeque<Weak<Arrived>>, usize)>,
+    pub(super) noted: Mutex<(VecDeque<Weak<ArrivedRequest>>, usize)>,
     pub(super) limit: Duration,
 }
 
 /// What one member or operator may have of the memory.
 #[derive(Clone)]
-pub(super) struct Allowance {
+pub(super) struct MemoryAllowance {
     pub(super) reading: Arc<Semaphore>,
     /// Bytes of answers that have not gone out yet.
     pub(super) untaken: Arc<Semaphore>,
 }
 
-impl Arrivals {
+impl ArrivalLimiter {
     /// The gate with these bounds. Twice what the gates behind it take: there it is known who should give way.
-    pub fn new(admission: Arc<Admission>, gate: Gate, limits: &Limits) -> Self {
+    pub fn new(admission: Arc<Admission>, gate: Authenticator, limits: &Limits) -> Self {
         let (each, all) = (limits.requests_per_source, limits.concurrent_requests);
         Self(Arc::new(Inner {
             admission,
             gate,
-            strangers: Places::new(each.saturating_mul(2), all.saturating_mul(2)),
-            endless: Places::new(ENDLESS_PLACES.0, ENDLESS_PLACES.1),
-            known: Places::new(KNOWN, usize::MAX),
+            strangers: ConcurrencyLimit::new(each.saturating_mul(2), all.saturating_mul(2)),
+            endless: ConcurrencyLimit::new(ENDLESS_PLACES.0, ENDLESS_PLACES.1),
+            known: ConcurrencyLimit::new(KNOWN, usize::MAX),
             allowances: Mutex::default(),
             noted: Mutex::default(),
             limit: Duration::from_millis(limits.request_millis) + GRACE,
@@ -78,21 +78,25 @@ impl Arrivals {
 
 impl Inner {
     /// A place for a request, and what its sender may have, if it is no stranger.
-    pub(super) fn arrive(&self, info: &ConnectInfo, path: &str) -> (Option<Arrival>, Option<Allowance>) {
-        let arrival = |taken| Arrival::new(&info.connection, taken);
+    pub(super) fn arrive(
+        &self,
+        info: &ConnectInfo,
+        path: &str,
+    ) -> (Option<ArrivalPermit>, Option<MemoryAllowance>) {
+        let arrival = |taken| ArrivalPermit::new(&info.connection, taken);
         if let Some(peer) = info.peer.as_deref().filter(|peer| self.gate.knows(peer)) {
             let key = peer.identity_key_id();
-            return (self.known.take(key).map(Taken::Known).map(arrival), Some(self.allowance(key)));
+            return (self.known.take(key).map(MemoryInUse::Known).map(arrival), Some(self.allowance(key)));
         }
         let source = info.remote_addr.ip().into();
         if is_endless(path) {
-            return (self.endless.take(source).map(Taken::Stranger).map(arrival), None);
+            return (self.endless.take(source).map(MemoryInUse::Stranger).map(arrival), None);
         }
         let taken = self.strangers.take(source).or_else(|| {
             self.make_room(source);
             self.strangers.take(source)
         });
-        let arrival = taken.map(Taken::Stranger).map(arrival);
+        let arrival = taken.map(MemoryInUse::Stranger).map(arrival);
         if let Some(arrival) = &arrival {
             self.note(arrival);
         }
@@ -118,18 +122,19 @@ impl Inner {
     }
 
     /// Keeps a stranger's request in mind, in case that it must give way.
-    fn note(&self, arrival: &Arrival) {
+    fn note(&self, arrival: &ArrivalPermit) {
         let (noted, most) = &mut *self.noted.lock();
         if noted.len() >= *most {
-            let has_place = |one: &Arrived| matches!(*one.taken.lock(), Some(Taken::Stranger(_)));
+            let has_place =
+                |one: &ArrivedRequest| matches!(*one.taken.lock(), Some(MemoryInUse::Stranger(_)));
             noted.retain(|one| one.upgrade().is_some_and(|one| has_place(&one)));
             *most = 2 * noted.len().max(NOTED);
         }
         noted.push_back(Arc::downgrade(&arrival.0));
     }
 
-    fn allowance(&self, key: KeyId) -> Allowance {
-        let new = || Allowance {
+    fn allowance(&self, key: KeyId) -> MemoryAllowance {
+        let new = || MemoryAllowance {
             reading: Arc::new(Semaphore::new(READ)),
             untaken: Arc::new(Semaphore::new(UNTAKEN)),
         };
@@ -141,27 +146,27 @@ fn is_endless(path: &str) -> bool {
     ENDLESS.iter().any(|endless| path.starts_with(endless))
 }
 
-pub(super) enum Taken {
-    Known(#[expect(dead_code, reason = "kept until the answer has gone out")] Place<KeyId>),
-    Stranger(Place<Source>),
-    Watching(#[expect(dead_code, reason = "kept until the answer has gone out")] Seat),
+pub(super) enum MemoryInUse {
+    Known(#[expect(dead_code, reason = "kept until the answer has gone out")] Slot<KeyId>),
+    Stranger(Slot<Source>),
+    Watching(#[expect(dead_code, reason = "kept until the answer has gone out")] WatchPermit),
 }
 
 /// A request that has arrived, and its place: free when all of its answer has gone out, or the service gives it up.
 #[derive(Clone)]
-pub(crate) struct Arrival(pub(super) Arc<Arrived>);
+pub(crate) struct ArrivalPermit(pub(super) Arc<ArrivedRequest>);
 
-pub(super) struct Arrived {
+pub(super) struct ArrivedRequest {
     since: Instant,
     pub(super) connection: Arc<Connection>,
-    taken: Mutex<Option<Taken>>,
+    taken: Mutex<Option<MemoryInUse>>,
     /// Set when its answer begins, or when it must make room before that: whichever comes first.
     pub(super) settled: SetOnce<()>,
 }
 
-impl Arrival {
-    pub(super) fn new(connection: &Arc<Connection>, taken: Taken) -> Self {
-        Self(Arc::new(Arrived {
+impl ArrivalPermit {
+    pub(super) fn new(connection: &Arc<Connection>, taken: MemoryInUse) -> Self {
+        Self(Arc::new(ArrivedRequest {
             since: Instant::now(),
             connection: Arc::clone(connection),
             taken: Mutex::new(Some(taken)),
@@ -175,20 +180,20 @@ impl Arrival {
 
     /// Takes a watcher's place instead. It is free after `longest` also if the answer has not gone out, and the connection cut.
     pub(crate) fn watch(&self, place: impl Send + 'static, longest: Duration) {
-        let seat = Seat::new(place, Arc::clone(&self.0.connection), longest);
-        *self.0.taken.lock() = Some(Taken::Watching(seat));
+        let seat = WatchPermit::new(place, Arc::clone(&self.0.connection), longest);
+        *self.0.taken.lock() = Some(MemoryInUse::Watching(seat));
     }
 }
 
-impl Arrived {
+impl ArrivedRequest {
     /// Whether it has a place, of this source's.
     fn is_of(&self, source: Source) -> bool {
-        matches!(&*self.taken.lock(), Some(Taken::Stranger(place)) if place.key() == source)
+        matches!(&*self.taken.lock(), Some(MemoryInUse::Stranger(place)) if place.key() == source)
     }
 
     /// Gives a stranger's place up, if it still has one. Once its answer has begun, that ends the connection: nothing else takes an answer back.
     fn give_way(&self) {
-        let place = self.taken.lock().take_if(|taken| matches!(taken, Taken::Stranger(_)));
+        let place = self.taken.lock().take_if(|taken| matches!(taken, MemoryInUse::Stranger(_)));
         if place.is_some() && self.settled.set(()).is_err() {
             self.connection.cut();
         }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::{Connection, Credentials, PeerCertificate, Places, Source};
+use fairpost_api::tls::{ConcurrencyLimit, Connection, Credentials, PeerCertificate, Source};
 use fairpost_proto::ids::KeyId;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -16,9 +16,9 @@ use tonic_types::StatusExt as _;
 
 use super::super::tests::{at_once, hurry};
 use super::super::{BEGINNING, Party, REFUSALS_PER_SOURCE};
-use super::places::{ENDLESS_PLACES, KNOWN, NOTED, READ, Taken, UNTAKEN};
+use super::places::{ENDLESS_PLACES, KNOWN, MemoryInUse, NOTED, READ, UNTAKEN};
 use super::*;
-use crate::api::auth::Gate;
+use crate::api::auth::Authenticator;
 use crate::config::Limits;
 use crate::testing::{Endless, World, until};
 
@@ -26,7 +26,7 @@ type Asked = BoxFuture<'static, http::Response<Body>>;
 
 /// Behind the gate is somebody who notes which requests get there, and answers at once, or never.
 struct Tried {
-    arrivals: Arrivals,
+    arrivals: ArrivalLimiter,
     /// What whoever asks shows in TLS: nothing if it is a stranger.
     peer: Option<Arc<PeerCertificate>>,
     answers: bool,
@@ -34,14 +34,14 @@ struct Tried {
     /// What requests and answers consist of.
     body: fn() -> Body,
     /// Whose places requests take that watch, and for how long at most.
-    watched: Option<(Arc<Places<Party>>, Duration)>,
+    watched: Option<(Arc<ConcurrencyLimit<Party>>, Duration)>,
     begun: Arc<Mutex<Vec<&'static str>>>,
 }
 
 impl Tried {
     fn new(answers: bool, limits: &Limits) -> Self {
-        let gate = Gate::new(&World::new().view);
-        let arrivals = Arrivals::new(at_once(limits), gate, limits);
+        let gate = Authenticator::new(&World::new().view);
+        let arrivals = ArrivalLimiter::new(at_once(limits), gate, limits);
         let (path, begun) = ("/fairpost.v1.Exchange/Redeem", Arc::default());
         Self { arrivals, peer: None, answers, path, body: Body::empty, watched: None, begun }
     }
@@ -54,7 +54,7 @@ impl Tried {
             begun.lock().push(name);
             if let Some((places, longest)) = &watched {
                 let place = places.take(Party::Certified(KeyId::new([1; 32]))).unwrap();
-                request.extensions().get::<Arrival>().unwrap().watch(place, *longest);
+                request.extensions().get::<ArrivalPermit>().unwrap().watch(place, *longest);
             }
             async move {
                 if !answers {
@@ -281,7 +281,7 @@ async fn an_answer_has_its_place_until_all_of_it_has_gone_out() {
 
 #[tokio::test]
 async fn a_watcher_has_its_place_until_its_answer_has_gone_out_or_its_time_is_over() {
-    let (places, long) = (Places::new(1, 1), Duration::from_secs(30));
+    let (places, long) = (ConcurrencyLimit::new(1, 1), Duration::from_secs(30));
     let body = || Body::new(axum::body::Body::from("verdict"));
     let watched = |longest| Some((Arc::clone(&places), longest));
     let mut tried = Tried { body, watched: watched(long), ..Tried::new(true, &Limits::default()) };
@@ -345,9 +345,9 @@ async fn answers_without_end_take_no_place_of_others() {
 async fn who_is_refused_takes_nobodys_place() {
     let limits = Limits { requests_per_party: 1, ..Limits::default() };
     let admission = at_once(&limits);
-    let (places, source) = (Places::new(1, 1), Source::from(IpAddr::from([192, 0, 2, 1])));
+    let (places, source) = (ConcurrencyLimit::new(1, 1), Source::from(IpAddr::from([192, 0, 2, 1])));
     let connection = Connection::new();
-    let arrival = Arrival::new(&connection, Taken::Stranger(places.take(source).unwrap()));
+    let arrival = ArrivalPermit::new(&connection, MemoryInUse::Stranger(places.take(source).unwrap()));
     let client = Client { source, connection: Some(connection), arrival: Some(arrival) };
     let _working = admission.work(&client, client.claims(b"")).await.unwrap();
     assert_eq!(places.taken(), 1);

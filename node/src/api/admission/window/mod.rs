@@ -164,7 +164,7 @@ impl Window {
 
     fn refusal(&self, retry: Duration) -> Status {
         self.0.shed.increment(1);
-        error::overloaded("this node is overloaded", retry)
+        error::overloaded("this server is overloaded", retry)
     }
 
     fn finish(&self, number: u64, has_verdict: bool) {
@@ -211,13 +211,16 @@ fn outcome(outcome: &'static str) -> Counter {
 pub(crate) fn describe() {
     describe_counter!(
         "fairpost_admission_requests_total",
-        "Requests that needed the admission window, by outcome: admitted or shed."
+        "Requests that reached admission control, by outcome: admitted or shed."
     );
     OUTCOMES.into_iter().for_each(|name| outcome(name).absolute(0));
-    describe_gauge!("fairpost_admission_window", "How many requests may work on a verdict at once.");
+    describe_gauge!(
+        "fairpost_admission_window",
+        "Current concurrency limit for requests that need a verdict."
+    );
     describe_gauge!(
         "fairpost_admission_target_seconds",
         Unit::Seconds,
-        "The latency of a verdict above which the admission window shrinks."
+        "Target latency of a verdict: above it, admission control lowers the concurrency limit."
     );
 }

@@ -1,8 +1,9 @@
 //! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
 
-use fairpost_node::ledger::round::{self, Choice, Known};
+use fairpost_node::ledger::round::{self, RoundDecision, StatementContent};
 use fairpost_node::witness::rules::{
-    Acknowledged, Contested, Outlook, Seen, Signed, may_acknowledge, may_share, may_state, may_vote,
+    AcknowledgementCount, ContestedExchange, DecisionGrounds, Observations, PriorSignatures, may_acknowledge,
+    may_share, may_state, may_vote,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -197,26 +198,30 @@ impl Rules {
                     let leaf = leaf(round, decided);
                     for held in 0..VERDICTS {
                         let (held, promised) = (hash(round, held), promise(promised));
-                        let signed = Signed { voted: held, acknowledged: held, promised };
+                        let signed = PriorSignatures { voted: held, acknowledged: held, promised };
                         for receipt in [None, Some(time())] {
-                            let seen = Seen { entry: Some(time()), receipt };
+                            let seen = Observations { entry: Some(time()), receipt };
                             vote.push(may_vote(&signed, &seen, &leaf, second).is_ok());
                         }
                         acknowledge.push(may_acknowledge(&signed, &leaf).is_ok());
                     }
-                    let signed = Signed { promised: promise(promised), ..Signed::default() };
+                    let signed =
+                        PriorSignatures { promised: promise(promised), ..PriorSignatures::default() };
                     for found in 0..=HONEST + LIAR {
-                        let acknowledged = Acknowledged { needed: HONEST, found };
+                        let acknowledged = AcknowledgementCount { needed: HONEST, found };
                         let asked = (leaf.exchange, leaf.round);
                         share.push(may_share(&signed, asked, Some(&leaf), acknowledged).is_ok());
                     }
                 }
                 for token in [false, true] {
-                    let outlook = Outlook { answered: true, ..Outlook::default() };
+                    let outlook = DecisionGrounds { answered: true, ..DecisionGrounds::default() };
                     let last = number(round - 1);
-                    let contested = Contested { last, waited: second, token, outlook };
+                    let contested = ContestedExchange { last, waited: second, token, outlook };
                     let late = changes.contains(&Change::LateStatements);
-                    let signed = Signed { promised: number(promised).filter(|_| !late), ..Signed::default() };
+                    let signed = PriorSignatures {
+                        promised: number(promised).filter(|_| !late),
+                        ..PriorSignatures::default()
+                    };
                     let asked = number(round).unwrap();
                     state.push(may_state(&signed, &contested, asked, second).is_ok());
                 }
@@ -226,29 +231,29 @@ impl Rules {
         let known = |code: usize| {
             let statement = Statement(code as u8);
             let certified = statement.certificate();
-            statement.is_there().then(|| Known {
+            statement.is_there().then(|| StatementContent {
                 certified: certified.map(|(round, verdict)| leaf(round.into(), verdict.into())),
                 inherited: None,
                 receipt: statement.receipt().then(time),
                 clock: time(),
             })
         };
-        let known: Vec<Option<Known>> = (0..END).map(known).collect();
+        let known: Vec<Option<StatementContent>> = (0..END).map(known).collect();
         let f = Quorum::new(HONEST + LIAR, LIAR).unwrap().f();
         for first in 0..END {
             for second in first..END {
                 for third in second..END {
                     let set = [first, second, third].map(|code| known[code]);
-                    let set: Vec<Known> = set.into_iter().flatten().collect();
+                    let set: Vec<StatementContent> = set.into_iter().flatten().collect();
                     if set.len() < self.quorum() {
                         continue;
                     }
                     self.opened[place(&[(first, END), (second, END), (third, END)])] =
                         match round::choose(&set, deadline(), f) {
-                            Choice::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
-                            Choice::Released(_) => [RELEASED].into_iter().collect(),
+                            RoundDecision::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
+                            RoundDecision::Released(_) => [RELEASED].into_iter().collect(),
                             // Whether there is a withdrawal is up to those who cheat.
-                            Choice::Unreleased(_) => {
+                            RoundDecision::Unreleased(_) => {
                                 self.verdicts.iter().filter(|verdict| *verdict != RELEASED).collect()
                             }
                         };
