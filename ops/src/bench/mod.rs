@@ -307,7 +307,7 @@ impl<'a> CryptoBenchmark<'a> {
                 let end = run.done.iter().map(|done| done.at).max().unwrap_or(run.clock.stopped);
                 let rate = run.done.len() as f64 / (end - run.began).as_secs_f64();
                 let seconds = (time + self.options.warm_up).as_secs_f64();
-                Some((rate * MARGIN * seconds) as usize + 2 * self.at_once())
+                Some(next_supply(run.exchanges.len(), rate * seconds, self.at_once()))
             }
             StopCondition::Elapsed(_) => None,
             // The first ones were to warm up.
@@ -398,5 +398,22 @@ impl<'a> CryptoBenchmark<'a> {
             checked.proofs += 1;
         }
         Ok(checked)
+    }
+}
+
+/// How many exchanges to prepare after `exhausted` did not last, if `expected` will be answered. It at least doubles,
+/// because an overloaded cluster may hold far more in flight than `in_flight` assumes.
+fn next_supply(exhausted: usize, expected: f64, in_flight: usize) -> usize {
+    ((expected * MARGIN) as usize + 2 * in_flight).max(2 * exhausted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::next_supply;
+
+    #[test]
+    fn the_supply_grows_even_without_answers() {
+        assert_eq!(next_supply(8000, 0.0, 2000), 16_000);
+        assert_eq!(next_supply(100, 5000.0, 16), 8032);
     }
 }
