@@ -5,8 +5,6 @@
 //! decides it, [`store`] persists it, and [`witness`] signs it. [`server`] wires the parts together, as set in
 //! [`config`]. ARCHITECTURE.md has a table of all modules.
 
-#![allow(missing_docs, reason = "names and errors say what they are")]
-
 pub mod api;
 pub mod ceremony;
 pub mod config;

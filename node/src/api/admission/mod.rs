@@ -1,32 +1,31 @@
-//! Admission: who is served now, who waits, and who is told to come again.
+//! Admission control: which requests are served, which wait, and which are rejected with a retry delay.
 //!
-//! Turns go round in place of rates. A rate has to be guessed for the slowest machine, and does nothing for whoever stands behind
-//! somebody else's flood.
+//! It uses fair queues instead of rate limits. A rate has to be guessed for the slowest machine, and does not help a
+//! client that shares its address with a flood.
 //!
 //! # Specification
 //!
-//! Four gates, one behind the other, each with bounds of its own ([`Limits`]):
+//! A request passes four stages, each with its own [`Limits`]:
 //!
-//! 1. **Arrival** ([`layer`]), before a request's body is read: so many for each source (an IPv4 address, an IPv6 network
-//!    of 64 bits), so many for all strangers together, and so many for each member and operator, apart from those. Where strangers have
-//!    taken all places, the source with most of them makes room for one with less.
-//! 2. **Beginning**, also before that, and for strangers only: a few requests of each source at a time. The next begins
-//!    when one of them has been parsed and queued at the gates behind, and everybody else was let in once.
-//! 3. **Check**, before signatures are verified: as many at once as there are cores, one client's at most on half of them.
-//! 4. **Work**, what a verdict takes afterwards: so many at once for each party, for each source, and for all.
+//! 1. **Arrival** ([`layer`]), before the body is read: a concurrency limit for each source (an IPv4 address or an IPv6
+//!    /64), one for all anonymous clients together, and a separate one for each member and operator. When anonymous
+//!    clients have used up theirs, the source with the most requests makes room for one with fewer.
+//! 2. **Start**, for anonymous clients only: a few requests of each source at a time. The next one starts when one of
+//!    them has been parsed and queued at a later stage, and every other source has had a turn.
+//! 3. **Check**, before signatures are verified: one request for each core, and one client on half of the cores at most.
+//! 4. **Work** on the verdict: a concurrency limit for each party, for each source, and in total.
 //!
 //! Requests that need a verdict or a token also pass the `window`, which sheds load by latency. Under overload they
-//! pass it before the check, so that a refusal costs no signature.
+//! pass it before the check, so that a rejection costs no signature verification.
 //!
-//! At all gates but the first, requests wait, and turns go round (`fair`): first among sources, then among a
-//! source's clients. A client is the key that signed, once a signature of it over the same connection has held. Until
-//! then it is the connection, since anybody can write another's name on a request; and always at the second gate, where
-//! nothing is read yet. Recipients whom no authority knows are one client together, for each sender that names them
-//! ([`Party`]): it may have made them up.
+//! All stages but the first queue requests round-robin: among sources, then among the clients of a source. Limits apply
+//! per connection until its first valid signature, because anybody can put another's name on a request, and then per
+//! signing key. At the second stage they always apply per connection. All recipients without a certificate whom one
+//! sender names count as one client ([`Party`]), because the sender may have invented them.
 //!
-//! What does not fit is refused with `RESOURCE_EXHAUSTED`, `RetryInfo` and the reason `OVERLOADED` (`refusals`). Who has so many
-//! refusals coming, since it does not wait, that there is no place for another loses the connection, unless a
-//! party has proven itself over it: its other requests would be lost.
+//! Excess requests get `RESOURCE_EXHAUSTED`, `RetryInfo` and the reason `OVERLOADED` (`refusals`). If a client ignores
+//! the retry delay until no more of its rejections can be held back, its connection is closed. A connection with a
+//! valid signature stays open, because its other requests would be lost.
 //!
 //! # Relies on
 //!
@@ -34,7 +33,7 @@
 //!
 //! # Guarantees
 //!
-//! Nothing here grows without bound. A flood of one client delays another by a turn of each gate (`tests/abuse`).
+//! Memory is bounded. A flood from one client delays another by one turn at each stage (`tests/abuse`).
 
 pub mod layer;
 mod refusals;

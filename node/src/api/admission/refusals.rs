@@ -1,21 +1,20 @@
-//! Who was refused lately, and who did not wait. Pure: the time is passed in.
+//! Backoff for clients that ignore the retry delay. Pure: the time is passed in.
 //!
 //! # Specification
 //!
-//! A refusal comes at once, and names a time after which to ask again. Who asks before that, and has to be refused again, is
-//! *hasty*. Two things follow:
+//! A rejection is immediate and names a retry delay. A client that retries earlier and is rejected again is *hasty*:
 //!
-//! - The refusal is held back for as long as it would have been right to wait, and those of one source go out one after the
-//!   other, `STEP` apart. Saying no must not become the work.
-//! - The source's *haste* grows by `STEP`. It wears off as time goes by, a second in a second. The times that refusals name
-//!   are longer by all of it.
+//! - Its rejection is held back until the delay has passed, and the rejections of one source are sent `STEP` apart. So
+//!   rejecting can't become the server's main work.
+//! - The source's penalty (*haste*) grows by `STEP`, and decays by a second each second. It is added to the retry delays
+//!   for that source.
 //!
-//! What the source is served is not slowed. Many clients behind one connection look hasty although each of them waits,
-//! and serving them more slowly would make more refusals, and so keep them hasty.
+//! Admitted requests are never slowed. Many clients behind one connection look hasty although each of them waits, and
+//! serving them more slowly would cause more rejections.
 //!
 //! # Guarantees
 //!
-//! - Who waits as it is told is never held back
+//! - A client that honours the delay is never held back
 //!   (test `who_waits_as_it_is_told_is_never_slowed`).
 //! - Nobody pays for another source (test `who_does_not_wait_is_slowed_and_nobody_else`).
 //! - However many refusals a source gets, it has no haste left after `MOST` without another

@@ -1,10 +1,12 @@
-//! The first gate, before a request's body is read.
+//! The first stage of admission control, before a request's body is read.
 //!
-//! Nobody can fill the memory with messages that are half sent: strangers do not get as far as services that take large ones, and of each
-//! member so many are read at a time. Nor with answers that are not taken: a request keeps its place until all of its answer has gone out,
-//! and a member that leaves too many bytes is cut. Nor can anybody keep others out: when strangers' places run out, connections are cut
-//! that have held one for twice as long as any request may take, and the source that has most makes room for those that have less: by a
-//! request that is told to come again, or, where the answer has begun, by its connection.
+//! Half-sent messages can't fill the memory: anonymous clients don't reach the services that accept large messages, and
+//! only a few messages of each member are read at a time. Unread responses can't either: a request keeps its slot until
+//! its whole response is sent, and a member that leaves too many bytes unread is disconnected.
+//!
+//! Nobody can lock others out. When the slots of anonymous clients run out, connections that have held one for twice the
+//! request timeout are closed. The source with the most slots also gives one up: a request of it is rejected, or, if
+//! the response has started, its connection is closed.
 
 mod places;
 #[cfg(test)]
