@@ -166,7 +166,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} has lost the record of what it signed"
-          description: "{{ $labels.instance }} was rolled back, or has lost its witness store. Its key share is permanently disabled; a restart does not help."
+          description: "{{ $labels.instance }} was rolled back, or has lost its witness database. Its key share is permanently disabled; a restart does not help."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostshareusedup"
 
       - alert: FairpostEquivocation

@@ -155,7 +155,7 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     line(
         "quorum",
         format!(
-            "quorum {} of {}; {} may be compromised, {} may be down",
+            "{} of {}; {} may be compromised, {} may be down",
             quorum.q(),
             quorum.n(),
             quorum.f(),

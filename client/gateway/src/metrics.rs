@@ -187,7 +187,7 @@ fn describe() {
         "fairpost_gateway_codes_total",
         "one-time codes mailed to recipients, and wrong codes entered"
     );
-    describe_counter!("fairpost_gateway_webhooks_total", "requests to the HTTP API");
+    describe_counter!("fairpost_gateway_webhooks_total", "webhook calls to customers");
     describe_counter!("fairpost_gateway_seals_total", "attempts to seal a delivery certificate");
     describe_gauge!(
         "fairpost_gateway_seal_failing",

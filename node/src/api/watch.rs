@@ -144,8 +144,8 @@ impl Seats {
             Party::Certified(_) => None,
             Party::NamedBy(_) => Some(recipients.take((party, signer)).ok_or_else(|| {
                 format!(
-                    "too many watches: this key has {part} open on this server for this sender's mails, the limit for \
-                     a recipient without a certificate"
+                    "too many watches: a recipient without an X.509 certificate may have {part} open on each server for \
+                     the mails of one sender"
                 )
             })?),
         };
@@ -336,7 +336,7 @@ mod tests {
         let [one, other, third] = KEYS;
         let mine = [take(&seats, one).unwrap(), take(&seats, one).unwrap()];
         let full = take(&seats, one).unwrap_err();
-        assert!(full.contains("2 times") && full.contains("one key"), "{full}");
+        assert!(full.contains("has 2 open") && full.contains("one key"), "{full}");
         let theirs = take(&seats, other).expect("a place that one party can't have");
         let full = take(&seats, third).unwrap_err();
         assert!(full.contains("this server has reached its limit of 3"), "{full}");

@@ -172,7 +172,7 @@ impl Handle {
                     Ok(leader) => return Some(leader),
                     Err(problem) => {
                         let name = self.inner().grants.name(successor);
-                        warn!(successor = name, %problem, "a member declined the leadership transfer");
+                        warn!(successor = name, %problem, "failed to transfer leadership to a member");
                         declined.push(format!("{name} did not accept leadership: {problem}"));
                     }
                 }

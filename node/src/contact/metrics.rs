@@ -22,7 +22,7 @@ pub(crate) fn describe() {
     describe_histogram!(
         "fairpost_release_seconds",
         metrics::Unit::Seconds,
-        "Request latency by stage: admit, order, finish, and the total for a new verdict."
+        "Request latency by stage: admit, order, finish, and whole (the total for a new verdict)."
     );
     for stage in STAGES {
         let _ = histogram!("fairpost_release_seconds", "stage" => stage);

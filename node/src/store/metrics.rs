@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `fairpost_log_fsync_seconds` | one synced batch to the Raft log: entries and votes |
 //! | `fairpost_ledger_write_seconds` | one batch to the ledger, synced or not |
-//! | `fairpost_witness_fsync_seconds` | one synced batch to the witness store |
+//! | `fairpost_witness_fsync_seconds` | one synced batch to the witness database |
 //! | `fairpost_disk_free_bytes`, `fairpost_disk_size_bytes` | the file system of the data directory |
 //!
 //! Every receipt waits for both syncs on several servers, so a slow disk shows here first.
@@ -20,7 +20,7 @@ use super::{Durability, Store};
 pub const LOG_FSYNC_SECONDS: &str = "fairpost_log_fsync_seconds";
 /// Seconds for one batch to the ledger.
 pub const LEDGER_WRITE_SECONDS: &str = "fairpost_ledger_write_seconds";
-/// Seconds for one synced batch to the witness store.
+/// Seconds for one synced batch to the witness database.
 pub const WITNESS_FSYNC_SECONDS: &str = "fairpost_witness_fsync_seconds";
 
 /// Bytes that may still be written to the file system of the data folder.
@@ -35,7 +35,7 @@ pub fn describe() {
     describe_histogram!(
         WITNESS_FSYNC_SECONDS,
         Unit::Seconds,
-        "Time to write and sync one batch to the witness store"
+        "Time to write and sync one batch to the witness database"
     );
     for name in [LOG_FSYNC_SECONDS, LEDGER_WRITE_SECONDS, WITNESS_FSYNC_SECONDS] {
         let _ = histogram!(name);

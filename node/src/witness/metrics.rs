@@ -72,7 +72,7 @@ pub fn describe() {
     describe_gauge!(
         "fairpost_share_state",
         "1 for the current state of this server's key share: working, waiting (for the rollback check after a start), \
-         closed (locked), used_up."
+         closed (locked, missing or damaged), used_up."
     );
     describe_gauge!(
         "fairpost_exchanges_undecided",

@@ -36,7 +36,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, state: used_up, severity: critical}
             exp_annotations:
-              description: "n1 was rolled back, or has lost its witness store. Its key share is permanently disabled; a restart does not help."
+              description: "n1 was rolled back, or has lost its witness database. Its key share is permanently disabled; a restart does not help."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostshareusedup"
               summary: "n1 of fairpost has lost the record of what it signed"
   # A node waits after a start.

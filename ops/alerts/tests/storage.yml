@@ -23,7 +23,7 @@ tests:
               description: "The 99th percentile of fsync latency is 495.5ms. Every verdict waits for an fsync on several members."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostslowfsync"
               summary: "The disk of n1 of fairpost is slow"
-  # The witness store syncs slowly.
+  # The witness database syncs slowly.
   - interval: 15s
     input_series:
       - {series: 'fairpost_log_fsync_seconds_bucket{job="fairpost", instance="n1", le="0.05"}', values: '0+15x80'}

@@ -45,8 +45,8 @@ PANELS = [
         percentiles("fairpost_log_fsync_seconds"),
     ),
     panel(
-        "Witness store fsync latency",
-        "One batch to the witness store, with sync. Every vote waits for it.",
+        "Witness database fsync latency",
+        "One batch to the witness database, with sync. Every vote waits for it.",
         "s",
         percentiles("fairpost_witness_fsync_seconds"),
     ),

@@ -24,7 +24,7 @@ pub fn table(report: &Report) -> String {
     }
     for blame in report.blames.iter().flatten() {
         text.push_str(&format!(
-            "\n{} accuses {} of {}, {} times since {}: {}\n",
+            "\n{} blames {} (kind: {}), {} times since {}: {}\n",
             blame.node, blame.member, blame.kind, blame.count, blame.first, blame.subject
         ));
     }

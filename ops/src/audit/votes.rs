@@ -3,8 +3,7 @@
 //! A log's author controls its contents. A vote therefore counts only if its signature is valid, and only for the
 //! leaves that hash to its ballot's root. No number of votes in one log displaces those from the other logs.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::hash::Hash;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use fairpost_proto::cose::Signed;
@@ -15,13 +14,14 @@ use fairpost_proto::merkle;
 use fairpost_proto::misconduct::{Equivocation, LeafVote};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::Vote;
+use hashlink::LruCache;
 
 use super::log_reader::AuditedEntry;
 
-/// Of how many votes in each log, at least, the roots are kept to be compared: about a kilobyte each.
-const ROOTS: usize = 8192;
-/// Behind the place where logs part: of how many votes for a leaf in each log, at least, the leaves are kept.
-const LEAVES: usize = 100_000;
+/// How many of each log's latest signed roots are kept for comparison, at about a kilobyte each.
+const ROOTS: usize = 16_384;
+/// How many of each log's latest voted leaves are kept after the logs have diverged.
+const LEAVES: usize = 200_000;
 
 /// Votes that hold, by log.
 pub(super) struct Votes<'t> {
@@ -36,22 +36,15 @@ pub(super) struct Votes<'t> {
 /// Votes in one log.
 struct Log {
     /// By signer, and size of the log.
-    roots: Recent<(KeyId, u64), Arc<Signed<Vote>>>,
+    roots: LruCache<(KeyId, u64), Arc<Signed<Vote>>>,
     /// By signer, exchange and round; with the leaf's place in the ballot.
-    leaves: Recent<(KeyId, ExchangeId, Round), (Arc<Choice>, usize)>,
+    leaves: LruCache<(KeyId, ExchangeId, Round), (Arc<Choice>, usize)>,
 }
 
 /// A vote, and the leaves in its ballot.
 struct Choice {
     vote: Signed<Vote>,
     leaves: Vec<Leaf>,
-}
-
-/// The values that came last: at least `most` of them, at most twice as many.
-struct Recent<K, V> {
-    most: usize,
-    young: HashMap<K, V>,
-    old: HashMap<K, V>,
 }
 
 /// Whether a member of the cluster signed this.
@@ -101,7 +94,7 @@ impl<'t> Votes<'t> {
             return None;
         }
         let key = (signer, log_size);
-        let mut held = self.logs.values().filter_map(|log| log.roots.get(&key));
+        let mut held = self.logs.values().filter_map(|log| log.roots.peek(&key));
         if let Some(other) = held.find(|held| held.payload().log_root != log_root) {
             let both = [(**other).clone(), vote.clone()];
             self.two_roots.insert(signer);
@@ -110,7 +103,7 @@ impl<'t> Votes<'t> {
         let vote = Arc::new(vote.clone());
         for name in logs {
             if let Some(log) = self.logs.get_mut(*name) {
-                log.roots.put(key, Arc::clone(&vote));
+                log.roots.insert(key, Arc::clone(&vote));
             }
         }
         None
@@ -135,7 +128,7 @@ impl<'t> Votes<'t> {
         let choice = Arc::new(Choice { vote: ballot.vote.clone(), leaves });
         for (place, leaf) in choice.leaves.iter().enumerate() {
             let key = (signer, leaf.exchange, leaf.round);
-            let mut held = self.logs.values().filter_map(|log| log.leaves.get(&key));
+            let mut held = self.logs.values().filter_map(|log| log.leaves.peek(&key));
             if let Some((other, at)) = held.find(|(other, at)| other.leaves.get(*at) != Some(leaf)) {
                 let both = [other.voted(*at)?, choice.voted(place)?];
                 self.two_leaves.insert(signer);
@@ -143,7 +136,7 @@ impl<'t> Votes<'t> {
             }
             for name in logs {
                 if let Some(log) = self.logs.get_mut(*name) {
-                    log.leaves.put(key, (Arc::clone(&choice), place));
+                    log.leaves.insert(key, (Arc::clone(&choice), place));
                 }
             }
         }
@@ -153,7 +146,7 @@ impl<'t> Votes<'t> {
 
 impl Log {
     fn new() -> Self {
-        Self { roots: Recent::new(ROOTS), leaves: Recent::new(LEAVES) }
+        Self { roots: LruCache::new(ROOTS), leaves: LruCache::new(LEAVES) }
     }
 }
 
@@ -163,22 +156,5 @@ impl Choice {
         let hashes: Vec<Digest> = self.leaves.iter().map(Leaf::hash).collect();
         let proof = merkle::inclusion(&hashes, place as u64).ok()?;
         Some(LeafVote { leaf: *self.leaves.get(place)?, vote: self.vote.clone(), proof })
-    }
-}
-
-impl<K: Eq + Hash, V> Recent<K, V> {
-    fn new(most: usize) -> Self {
-        Self { most, young: HashMap::new(), old: HashMap::new() }
-    }
-
-    fn get(&self, key: &K) -> Option<&V> {
-        self.young.get(key).or_else(|| self.old.get(key))
-    }
-
-    fn put(&mut self, key: K, value: V) {
-        if self.young.len() >= self.most {
-            self.old = std::mem::take(&mut self.young);
-        }
-        self.young.insert(key, value);
     }
 }

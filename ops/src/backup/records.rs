@@ -128,7 +128,7 @@ impl Reader {
             if body != end(self.records, &self.digest) {
                 return Err(damaged(
                     &self.path,
-                    "the file's trailer does not match the count and digest of its records",
+                    "its end does not match the count and digest of its records",
                 ));
             }
             return match self.input.read(&mut [0]) {

@@ -61,7 +61,7 @@ fn lines(Size { current, earlier, members, newcomers, has_closings }: &Size) -> 
     } else {
         format!(
             "cost: new mails are not delayed; pending mails are delayed while each member writes and downloads the \
-             state of {all} exchanges, {} MB. To avoid that, run `fairpostctl upgrade finish` first, and propose the \
+             IDs of {all} exchanges, {} MB. To avoid that, run `fairpostctl upgrade finish` first, and propose the \
              change again",
             megabytes(all, ID_BYTES * (members + 1))
         )
@@ -91,7 +91,7 @@ mod tests {
             Size { current: 400_000, earlier: 600_000, members: 4, newcomers, has_closings }
         };
         let [claims, closings] = [false, true].map(|has_closings| lines(&size(has_closings)).join("\n"));
-        assert!(claims.contains("state of 1000000 exchanges, 160 MB") && claims.contains("upgrade finish"));
+        assert!(claims.contains("IDs of 1000000 exchanges, 160 MB") && claims.contains("upgrade finish"));
         assert!(closings.contains("regardless of how many are stored") && !closings.contains("the state of"));
         assert!(closings.contains("400000 verdicts, which takes about 640 MB"), "{closings}");
         assert!(closings.contains("n5 fetches all 1000000 verdicts, about 1600 MB"), "{closings}");

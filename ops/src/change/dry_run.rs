@@ -30,7 +30,7 @@ pub async fn check(plan: &Plan<'_>, operator: &Operator) -> Result<(Vec<String>,
         there += usize::from(signs);
         let state = match said {
             Ok(_) if signs => "available".into(),
-            Ok(_) => "its key share is locked".into(),
+            Ok(_) => "its key share is unavailable".into(),
             Err(status) => status.message().to_owned(),
         };
         lines.push(format!("{}, epoch {}: {state}", server.name, view.epoch()));

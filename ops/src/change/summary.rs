@@ -142,7 +142,7 @@ impl Summary {
             );
         }
         let (quorum, all, faults) = (self.quorum, self.members.len(), self.faults);
-        line("quorum", format!("quorum {quorum} of {all}; {faults} may be compromised"));
+        line("quorum", format!("{quorum} of {all}; {faults} may be compromised"));
         for (what, members) in [("member", &self.members), ("leaves", &self.leaves)] {
             for Member { name, address, identity, is_new } in members {
                 line(what, format!("{name:<12}{address:<28}{identity}{}", mark(*is_new)));

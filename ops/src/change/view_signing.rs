@@ -192,7 +192,7 @@ pub(super) async fn propose(
     for (server, said) in servers.iter().zip(statuses(servers).await) {
         match said {
             Ok(status) if status.share() == ShareState::Working => there.push(status),
-            Ok(_) => problems.push(format!("the key share of {} is locked", server.name)),
+            Ok(_) => problems.push(format!("the key share of {} is unavailable", server.name)),
             Err(status) => problems.push(format!("{} {}", server.name, why(&status))),
         }
     }

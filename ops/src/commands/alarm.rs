@@ -84,17 +84,14 @@ impl RunCommand for Alarm {
                 let said = block_on(wanted.acknowledge(&cluster, until, &comment))??;
                 for (node, answer) in &said {
                     if let Err(problem) = answer {
-                        writeln!(
-                            io::stderr(),
-                            "fairpostctl: {node} did not store the acknowledgement: {problem}"
-                        )?;
+                        writeln!(io::stderr(), "fairpostctl: {node} did not store the update: {problem}")?;
                     }
                 }
                 if said.iter().all(|(_, answer)| answer.is_err()) {
                     return Ok(TEMPORARY_FAILURE.into());
                 }
                 if !alarm::counts(cluster.view(), &said) {
-                    let problem = "too few members stored the acknowledgement, so it is not in effect";
+                    let problem = "too few members stored the update, so it is not in effect";
                     return Err(ExitError::new(DEGRADED, problem).into());
                 }
                 let kinds: Vec<&str> = wanted.kinds.iter().map(|kind| kind.word()).collect();

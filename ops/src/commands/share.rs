@@ -65,7 +65,7 @@ pub(crate) enum Share {
         --passphrase-file n1.pass > n1.copy\n  \
         fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --for-operators > n1.copy\n\n\
         A copy is never used to sign: `fairpostctl node init --copy` turns it into a server that contributes the \
-        share to the next reconfiguration. If the share is encrypted, the copy has the same passphrase. A copy is \
+        share to the next reconfiguration. If the share is encrypted, give the share's own passphrase. A copy is \
         for the current epoch: after each reconfiguration make a new one and destroy the old one, because anyone \
         with three of four copies and their passphrases has the cluster's key.")]
     Copy {

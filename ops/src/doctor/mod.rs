@@ -8,7 +8,7 @@
 //!
 //! | module | what is checked |
 //! |---|---|
-//! | `files` | configuration, keys, file modes, the key share, the witness store, certificates |
+//! | `files` | configuration, keys, file modes, the key share, the witness database, certificates |
 //! | `machine` | disk space and speed, kernel limits, time service, ports, the advertised address |
 //! | `cluster` | each member's reachability, readiness, version and clock; quorum and alarms |
 

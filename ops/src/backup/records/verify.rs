@@ -94,7 +94,7 @@ fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, S
     }
     match tokens.verify(&mut OsRng).first() {
         Some(refused) => {
-            Err(format!("exchange {}: the token is not a valid signature of this cluster", refused.exchange))
+            Err(format!("exchange {}: the token is not the cluster's signature", refused.exchange))
         }
         None => Ok(batch),
     }
