@@ -92,8 +92,8 @@ impl Reason {
                  the mail is Expired"
             ),
             Self::TooEarly => format!(
-                "the mail can expire only after its deadline, {expires}, and a grace period, which have not \
-                 passed yet (this clock says {now}). Try again later"
+                "the mail can expire only a grace period after its deadline, {expires}, and that time has not \
+                 come yet (this clock says {now}). Try again later"
             ),
             Self::Undecided => "there is no verdict yet. Try again later".to_owned(),
             Self::Clock => format!(
@@ -119,8 +119,8 @@ impl Reason {
             ),
             Self::Certificate => format!(
                 "a certificate is not valid. Those of sender and recipient must be unexpired and from a CA that \
-                 the cluster trusts, and the sender's must be valid until {expires}. Its owner must renew it \
-                 (`fairpost identity request`)"
+                 the cluster trusts, and the sender's must be valid until {expires}. The owner of the \
+                 invalid certificate must renew it (`fairpost identity request`)"
             ),
             Self::Malformed => "the request is malformed, or a signature does not verify. The mail was damaged in \
                                 transit, or client and server versions differ: get the mail again, or update"

@@ -116,7 +116,7 @@ pub enum Refusal {
         found: u16,
     },
     /// Too few take part.
-    #[error("{found} members take part, and it takes {needed} to generate the key")]
+    #[error("{found} members take part, and it takes {needed} to begin an attempt")]
     TooFew {
         /// q + f.
         needed: usize,

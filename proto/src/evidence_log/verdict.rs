@@ -96,7 +96,7 @@ impl VerdictRecord {
         if let Some(nro) = &self.nro {
             let evidence = self.evidence.as_deref();
             if (leaf.nro, leaf.evidence) != (Digest::of(nro), evidence.map(Digest::of)) {
-                return Err("the leaf names another sender's statement (NRO) or other evidence".into());
+                return Err("the leaf names another NRO (sender's statement) or other evidence".into());
             }
             let checked = evidence::check(view, leaf.verdict, nro, evidence, leaf.time);
             let checked = checked.map_err(|error| error.to_string())?;

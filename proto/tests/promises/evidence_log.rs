@@ -203,7 +203,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 entry(it, 1).votes.sort_by_key(|it| *it.vote.signer());
             }),
             Check::Votes,
-            "it is no member",
+            "it is not a member",
         ),
         (
             "NRO of another",
@@ -446,7 +446,7 @@ fn records_stand_in_their_order() {
     assert!(refused(&[1]).contains("found an entry where the header was expected"));
     assert!(refused(&[0, 0]).contains("found a header where an entry or the end was expected"));
     assert!(refused(&[0, 1, 6]).contains("found an entry where what is kept of a leaf was expected"));
-    assert!(refused(&[0, 6, 2]).contains("what is kept of a leaf comes"));
+    assert!(refused(&[0, 6, 2]).contains("found what is kept of a leaf where"));
     assert!(refused(&[0, 1, 2]).contains("found the end where what is kept of a leaf was expected"));
 }
 

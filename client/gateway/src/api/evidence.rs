@@ -120,7 +120,7 @@ pub(super) async fn opening(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
-    let detail = "The opening (the plaintext with its salt) is no longer stored. It goes to the sender with the \
+    let detail = "The opening (the plaintext with its salt) is not stored. It goes to the sender with the \
                   first notification; your provider can retain it for your domain.";
     let opening =
         stored(&api, &mail.opening_file()).await?.ok_or_else(|| Problem::new(Code::NotFound, detail))?;
@@ -144,7 +144,7 @@ async fn stored(api: &Shared, name: &str) -> Result<Option<Content>, Problem> {
 fn not_ready(mail: &Mail) -> Problem {
     let detail = if mail.stage.is_end() {
         format!(
-            "The mail is {}. This file is either no longer stored, or will be ready within a minute.",
+            "The mail is {}. This file is no longer stored, or it will be ready within a minute.",
             mail.stage.name()
         )
     } else {

@@ -100,7 +100,7 @@ pub(super) async fn show(
 pub(super) async fn own(api: &Shared, key: &Key, id: &str) -> Result<Mail, Problem> {
     let mail = api.gateway.store.mail(id).await?.filter(|mail| key.owner.owns(&mail.sender));
     let detail =
-        format!("There is not a mail with the id {id:?}. `GET /v1/mails` lists those that this key may see.");
+        format!("There is no mail with the id {id:?}. `GET /v1/mails` lists those that this key may see.");
     mail.ok_or_else(|| Problem::new(Code::NotFound, detail))
 }
 

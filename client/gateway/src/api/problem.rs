@@ -170,7 +170,7 @@ pub(super) struct Problem {
     pub(super) status: u16,
     /// What is wrong this time, and what to do.
     #[schema(
-        example = "There is not a mail with the id 5f0c. `GET /v1/mails` lists those that this key may see."
+        example = "There is no mail with the id 5f0c. `GET /v1/mails` lists those that this key may see."
     )]
     pub(super) detail: String,
     /// A stable identifier of the problem type, for programs to branch on.

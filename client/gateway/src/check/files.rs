@@ -60,8 +60,8 @@ fn ends(config: &Config, certified: provider_ca::CaRole, folder: &Path) -> Findi
         }
     };
     let days = end.seconds().saturating_sub(now.seconds()) / 86_400;
-    let advice = "no mail can be certified once it has expired: create the next CA, and have the cluster's \
-                  operators add it (`fairpostctl authority add`)";
+    let advice = "the certificates that it issued stop working when it expires: create the next CA, and have the \
+                  cluster's operators add it (`fairpostctl authority add`)";
     match days {
         0 => check.fails(format!("the CA certificate expires at {end}"), advice),
         1..SOON => check.is(Level::Warning, format!("{days} days are left"), advice),

@@ -195,7 +195,7 @@ fn ids(source: &str) -> impl Iterator<Item = &str> {
 fn check_texts(own: &Bundle, source: &str) -> anyhow::Result<()> {
     let english = bundle("en", &[ENGLISH])?;
     for id in ids(source).filter(|id| !id.starts_with(CERTIFICATE_PREFIX)) {
-        ensure!(english.has_message(id), "there is not a text {id:?}: `fairpost-gateway texts` lists all");
+        ensure!(english.has_message(id), "there is no text {id:?}: `fairpost-gateway texts` lists all");
         let known = variables(&english, id)?;
         if let Some(unknown) = variables(own, id)?.difference(&known).next() {
             let known = known.iter().map(|name| format!("${name}")).collect::<Vec<_>>();

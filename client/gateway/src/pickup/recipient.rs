@@ -119,7 +119,7 @@ async fn decide(
             return undecided(pickup, delivery, DecisionOutcome::Unreachable).await;
         }
         Err(error) => {
-            return Err(error).context("the cluster does not accept a recipient's acceptance or refusal");
+            return Err(error).context("cannot submit a recipient's acceptance or refusal");
         }
     };
     let store = &pickup.gateway.store;

@@ -98,7 +98,7 @@ impl Webhooks {
                         tracing::error!(
                             error = format!("{error:#}"),
                             event = call.event,
-                            "a webhook delivery failed"
+                            "internal error during a webhook delivery"
                         );
                     }
                 }));

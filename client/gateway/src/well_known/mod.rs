@@ -62,7 +62,7 @@ async fn answer(
         }
         Ok(None) => {
             let header = [(CACHE_CONTROL, "public, max-age=600")];
-            (StatusCode::NOT_FOUND, header, "There is not a card for this address.\n").into_response()
+            (StatusCode::NOT_FOUND, header, "There is no card for this address.\n").into_response()
         }
         Err(error) => {
             tracing::error!("cannot serve a customer's card: {error:#}");

@@ -349,8 +349,8 @@ impl TlsStream {
     fn may_go_on(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let Self { cut, info, .. } = self;
         if info.connection.poll_cut(context).is_ready() {
-            tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that exceeded its request limit");
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the request limit was exceeded"));
+            tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that exceeded a limit");
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "a limit was exceeded"));
         }
         if cut.as_mut().is_some_and(|cut| cut.poll(&info.connection, context).is_ready()) {
             tracing::debug!(remote_addr = %info.remote_addr, "closing a connection that sent no request");
