@@ -93,7 +93,7 @@ async fn a_mail_cut_behind_its_nro_is_known() {
     client.redeem(&world.recipient, &whole).await.unwrap();
     let cut = SealedMail::read_header(&sealed[..header - 1]).unwrap();
     let refused = client.proof(&world.sender, &cut, Disclosure::Content).await.unwrap_err();
-    assert!(matches!(&refused, Error::Sealed(_)) && refused.to_string().contains("cut"), "{refused}");
+    assert!(matches!(&refused, Error::Sealed(_)) && refused.to_string().contains("truncated"), "{refused}");
     let (_, report) = client.proof(&world.sender, &cut, Disclosure::Acceptance).await.unwrap();
     assert_eq!(report.verdict, Verdict::Released);
 }

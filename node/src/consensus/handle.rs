@@ -378,7 +378,8 @@ impl Handle {
 
     /// Why this node gives no vote in elections any more, if that is so.
     pub fn barred(&self) -> Option<String> {
-        let reason = "its log was set back, or lost, and with it votes that it gave in elections: it gives none any more";
+        let reason =
+            "its Raft log was rolled back or lost, including its election votes, so it no longer votes";
         self.0.log.is_rolled_back().then(|| reason.to_owned())
     }
 

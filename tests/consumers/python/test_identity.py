@@ -94,4 +94,4 @@ def test_wrong_files_name_their_cause(ben):
 def test_endless_trust_file_is_refused():
     with open("/dev/zero", "rb") as zeros:
         for endless in zeros, "/dev/zero":
-            assert "longer than" in str(fails(InvalidError, "TRUST", Client, endless))
+            assert "larger than" in str(fails(InvalidError, "TRUST", Client, endless))

@@ -106,7 +106,7 @@ async fn a_backup_grows_by_what_is_new() {
             let bytes = fs::read(first(folder)).unwrap();
             fs::write(first(folder), &bytes[..bytes.len() / 2]).unwrap();
         },
-        "end",
+        "it is truncated",
     )
     .await;
     damaged(
@@ -120,7 +120,8 @@ async fn a_backup_grows_by_what_is_new() {
         "\"problem\":\"",
     )
     .await;
-    damaged("missing", &|folder| fs::remove_file(first(folder)).unwrap(), "is missing").await;
+    damaged("missing", &|folder| fs::remove_file(first(folder)).unwrap(), "the earlier leaves are missing")
+        .await;
 
     // Nor is one taken of another cluster, or mixed from two.
     let mut other = Cluster::start(Settings::default()).await.unwrap();

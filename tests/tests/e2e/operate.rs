@@ -502,7 +502,7 @@ async fn looking() {
     let log = store.with_file_name("log");
     fs::rename(&log, &away).unwrap();
     let forgetful = String::from_utf8(of(&cluster, "doctor").await.out).unwrap();
-    assert!(forgetful.contains("-> do not start it"), "{forgetful}");
+    assert!(forgetful.contains("-> do not start the server"), "{forgetful}");
     fs::rename(&away, &log).unwrap();
     cluster.launch(2).unwrap();
     cluster.ready(2).await.unwrap();

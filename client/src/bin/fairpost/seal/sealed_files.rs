@@ -111,7 +111,7 @@ impl SealedFiles {
         match self {
             Self::One(to) => write(to.take(), mail)?,
             Self::Folder { written, .. } => {
-                let path = path.clone().context("a folder has a path for each recipient")?;
+                let path = path.clone().context("a directory has a path for each recipient")?;
                 write(Some(Destination::find(&path)?), mail)?;
                 written.push(path);
             }
