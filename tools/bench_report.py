@@ -185,7 +185,7 @@ def page(results: Results) -> str:
 {rates(results)}
 In an exchange the recipient submits a receipt and gets the token that opens the mail (p50, p99). Then the sender fetches the proof. The **bound** is the rate that unavoidable cryptography alone would allow on all cores, each operation measured in the same run. With {many["clients"]} clients it takes {ms(many["bound"]["seconds_per_exchange"])} ms of all servers together, most of it for these: {costs(many)}. If the last column is not near 0, another program was running, and the measurement should be repeated.
 
-With one client the median is {one["unavoidable"]["latency_ratio"]:.1f} times the {ms(one["unavoidable"]["seconds"])} ms that disk syncs and cryptography need on the critical path. With {many["clients"]} clients the servers measured:
+With one client the median latency is {one["unavoidable"]["latency_ratio"]:.1f} times the {ms(one["unavoidable"]["seconds"])} ms that are unavoidable for disk syncs and cryptography. With {many["clients"]} clients the servers measured:
 
 {stages(many)}
 ## Comparison with etcd
