@@ -106,7 +106,7 @@ async fn a_backup_grows_by_what_is_new() {
             let bytes = fs::read(first(folder)).unwrap();
             fs::write(first(folder), &bytes[..bytes.len() / 2]).unwrap();
         },
-        "it is truncated",
+        "the file ends within the record",
     )
     .await;
     damaged(
