@@ -105,7 +105,9 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
     assert_eq!(client.status(sender, &censored).await.unwrap().unwrap().verdict, Verdict::Released);
     let verdict = client.withdraw(sender, &lonely).await.unwrap().verdict;
     assert_eq!(client.redeem(&people.recipient, &lonely).await.unwrap().verdict, verdict);
-    for sealed in [&mut secret, &mut censored, &mut lonely] {
+    // It has a quorum certificate of the old epoch, so the proof may be of either epoch.
+    assert_eq!(prove(&client, people, &mut secret).await.unwrap().verdict, Verdict::Released);
+    for sealed in [&mut censored, &mut lonely] {
         assert_eq!(prove(&client, people, sealed).await.unwrap().epoch, 1);
     }
     assert_eq!(prove(&client, people, &mut stage.before).await.unwrap().epoch, 0);
