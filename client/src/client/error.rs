@@ -296,7 +296,7 @@ pub struct Rejection {
     pub code: Code,
     /// The reason for programs: each says what to do.
     pub reason: Reason,
-    /// The reason for people, in this library's words: a single server's may be a liar's.
+    /// The reason for people, in this library's words: a single server may be Byzantine.
     pub message: String,
 }
 

@@ -20,7 +20,7 @@ pub(super) enum UnprovenResponse {
 #[derive(Debug)]
 pub(super) enum AgreedResponse {
     Undecided,
-    /// So far the servers agree. Their messages may differ, and any one be a liar's.
+    /// So far the servers agree. Their messages may differ, and any one server may be Byzantine.
     Rejected(Code, Reason),
 }
 

@@ -364,12 +364,12 @@ async fn bring_in(
     let deadline = Signed::<Nro>::parse(&demand.nro).ok().map(|nro| nro.payload().terms.expires);
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "a request from the truncated fork is in the log again");
+            info!(%exchange, "a resubmitted request is in the log");
             Ok(None)
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "a request from the truncated fork was rejected: the exchange will expire \
+            warn!(%exchange, ?deadline, "a resubmitted request was rejected: expiry will be proposed \
                 after its deadline");
             // What is wrong with a certificate may name its person.
             debug!(%exchange, problem, "reason for the rejection");
@@ -388,12 +388,12 @@ async fn expire(
 ) -> Result<Option<Turn>, Error> {
     let demand = PartyCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
-        Handed::Decided => info!(%exchange, "an exchange from the truncated fork has expired"),
+        Handed::Decided => info!(%exchange, "the log has a verdict for the exchange of a rejected request"),
         Handed::Missing => {
             return Ok(Some(Turn { from: clock::now(), exchange, expires: Some(deadline) }));
         }
         Handed::Refused(problem) => {
-            warn!(%exchange, "failed to expire an exchange from the truncated fork");
+            warn!(%exchange, "failed to propose expiry after a rejected request");
             debug!(%exchange, problem, "reason why it did not expire");
         }
     }
@@ -422,7 +422,7 @@ async fn order(
     let (mut changed, until) = (ledger.watch(), Instant::now() + AGAIN);
     while ledger.standing(exchange)?.is_none() {
         if !matches!(timeout_at(until, changed.changed()).await, Ok(Ok(()))) {
-            debug!(%exchange, "a request from the truncated fork is not in the log yet; retrying");
+            debug!(%exchange, "a resubmitted request is not in the log yet; retrying");
             return Ok(Handed::Missing);
         }
     }

@@ -604,7 +604,7 @@ impl Store {
     }
 
     /// Writes, synced and as a whole, the votes of these entries that certify these of their leaves, if any, and then their blocks. From then on the log counts as
-    /// vouched for as far as was said ([`Self::set_checkpoint`]).
+    /// checkpointed up to the sequence that was set ([`Self::set_checkpoint`]).
     pub async fn put_certificates(&self, tallies: &[(Tally, LeafSet)]) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for (tally, certified) in tallies {

@@ -13,7 +13,7 @@ use crate::vault::Vault;
 const DAY: Span = Span::from_seconds(86_400);
 /// For so much longer than mails may take a certificate is issued.
 const YEAR: u32 = 365;
-/// A certificate is renewed so long before it is too short for a mail: there is time to mend a CA that does not work.
+/// A certificate is renewed this long before it would expire within a mail's deadline, which leaves time to fix the CA.
 const MARGIN: Span = Span::from_seconds(60 * 86_400);
 
 pub(super) struct Registrar {

@@ -39,7 +39,7 @@ use crate::messages::signer::signed_by;
 
 /// How long more than `f` members must differ, the first time. What is only late has come by then.
 pub(crate) const PARTED_TIME: Duration = Duration::from_secs(1);
-/// How often this server goes back in vain before it leaves it to all members to begin the log anew
+/// How often this server truncates its log without success before it leaves the recovery to a log reset
 /// ([`crate::recovery::log_reset`]), where they can.
 const BEFORE_ERA: u64 = 2;
 /// How often that doubles.
