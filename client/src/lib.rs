@@ -60,9 +60,13 @@ pub mod card;
 pub mod certificate;
 pub mod certificates;
 pub mod client;
+#[doc(hidden)]
+pub mod diagnosis;
 pub mod draft;
 pub mod identity;
 pub mod interrupt;
+#[doc(hidden)]
+pub mod local_cluster;
 pub mod mail;
 pub mod opening;
 pub mod pades;

@@ -15,19 +15,16 @@
 //!   (`whole`; test `an_ended_command_leaves_no_part_of_secrets`).
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost_api::platform;
+use fairpost_api::platform::{self, MAX_SECRET_BYTES, directory_of};
 use fairpost_proto::armor;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::{NamedTempFile, TempPath};
 use zeroize::Zeroizing;
-
-/// The largest file that is read at all.
-const MAX_BYTES: u64 = 64 * 1024;
 
 /// Where the system names what this process has open.
 const OPEN: &str = "/proc/self/fd";
@@ -61,7 +58,7 @@ pub enum Error {
         mode: u32,
     },
     /// It is larger than any that is read.
-    #[error("{path} has {found} bytes, the limit is {MAX_BYTES}")]
+    #[error("{path} has {found} bytes, the limit is {MAX_SECRET_BYTES}")]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -72,7 +69,7 @@ pub enum Error {
 
 /// Writes a file that is not there yet, whole or not at all.
 pub(crate) fn create(path: &Path, text: &str) -> Result<(), Error> {
-    let written = whole(folder(path), |file| file.write_all(text.as_bytes()))
+    let written = whole(directory_of(path), |file| file.write_all(text.as_bytes()))
         .and_then(|file| Ok(file.persist_noclobber(path)?));
     written.map_err(|source| Error::Io { path: path.to_owned(), source })
 }
@@ -114,7 +111,7 @@ impl Destination {
                 let other = reopen(&path).map_err(io)?;
                 return Ok(Self { path, other: Some(other) });
             }
-            path = folder(&path).join(target);
+            path = directory_of(&path).join(target);
         }
         // A path such as new/ or new/. means a folder.
         let whole = path.as_os_str().as_encoded_bytes();
@@ -131,7 +128,7 @@ impl Destination {
         if is_mounted(&path) {
             return Err(Error::Mounted { path });
         }
-        tempfile::tempfile_in(folder(&path)).map_err(io)?;
+        tempfile::tempfile_in(directory_of(&path)).map_err(io)?;
         Ok(Self { path, other: None })
     }
 
@@ -144,7 +141,7 @@ impl Destination {
         let Self { path, other } = self;
         let written = match other {
             Some(mut other) => fill(&mut other),
-            None => whole(folder(&path), fill).and_then(|file| Ok(file.persist(&path)?)),
+            None => whole(directory_of(&path), fill).and_then(|file| Ok(file.persist(&path)?)),
         };
         written.map_err(|source| Error::Io { path, source })
     }
@@ -199,15 +196,12 @@ fn is_mounted(_: &Path) -> bool {
     false
 }
 
-/// The directory that a file is in.
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
 /// Whether `link` is one of those by which the system names what a process has open. It may lead to a file without a
 /// name.
 fn is_open(link: &Path) -> bool {
-    folder(link).canonicalize().is_ok_and(|folder| folder.starts_with("/proc") && folder.ends_with("fd"))
+    directory_of(link)
+        .canonicalize()
+        .is_ok_and(|folder| folder.starts_with("/proc") && folder.ends_with("fd"))
 }
 
 /// Opens what a process has open, to write at its end. Standard output is shared, so that who writes there next
@@ -237,12 +231,10 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     if !platform::is_private(&metadata) {
         return Err(Error::Mode { path: path.to_owned(), mode });
     }
-    if metadata.len() > MAX_BYTES {
+    if metadata.len() > MAX_SECRET_BYTES {
         return Err(Error::TooLarge { path: path.to_owned(), found: metadata.len() });
     }
-    // Room for all of it: growing would leave copies behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_BYTES as usize + 1));
-    file.take(MAX_BYTES).read_to_end(&mut bytes).map_err(io)?;
+    let bytes = platform::read_zeroizing(&file, MAX_SECRET_BYTES, MAX_SECRET_BYTES).map_err(io)?;
     Ok(armor::secret_text(&bytes))
 }
 
@@ -359,7 +351,7 @@ mod tests {
     fn a_file_too_large_to_be_one_is_not_read() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
-        create(&path, &"x".repeat(MAX_BYTES as usize + 1)).unwrap();
-        assert!(matches!(read(&path), Err(Error::TooLarge { found, .. }) if found == MAX_BYTES + 1));
+        create(&path, &"x".repeat(MAX_SECRET_BYTES as usize + 1)).unwrap();
+        assert!(matches!(read(&path), Err(Error::TooLarge { found, .. }) if found == MAX_SECRET_BYTES + 1));
     }
 }

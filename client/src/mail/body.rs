@@ -1,4 +1,7 @@
 //! The content of one part, decoded while it is read (RFC 2045 §6).
+//!
+//! Unlike a general MIME decoder, this one undoes what relays and mailing lists do to a part: it skips banners and
+//! footers around base64, and restores the line ends of quoted-printable.
 
 use std::io::{self, Read};
 

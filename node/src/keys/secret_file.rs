@@ -1,5 +1,8 @@
 //! Secret files: read only if private to their owner, replaced atomically, and overwritten before their space is freed.
 //!
+//! The SDK's `secret_file` writes a user's files: it follows links and accepts pipes. This module never follows a link
+//! when it writes, because root may run it in the server's directory. What both need is in [`platform`].
+//!
 //! # Guarantees
 //!
 //! - Replaced content is overwritten. Copy-on-write file systems and SSDs may still retain copies.
@@ -10,11 +13,11 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
-use fairpost_api::platform;
+use fairpost_api::platform::{self, MAX_SECRET_BYTES, directory_of};
 use fairpost_proto::armor;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use zeroize::Zeroizing;
@@ -22,20 +25,18 @@ use zeroize::Zeroizing;
 use super::{Error, Passphrase};
 use crate::config::credential;
 
-const MAX_BYTES: u64 = 64 * 1024;
-
 /// How often a file is read again that seems to have been replaced meanwhile. Twice in a row is rare; but a file system may number its
 /// files anew each time that it is asked, and there what was read has to do.
 const AGAIN: usize = 20;
 
 /// Reads a secret file of text, whatever encoding it was saved in, if nobody but its owner may.
 pub fn read_private(path: &Path) -> Result<Zeroizing<String>, Error> {
-    Ok(armor::secret_text(&read_secret(path, MAX_BYTES)?))
+    Ok(armor::secret_text(&read_secret(path, MAX_SECRET_BYTES)?))
 }
 
 /// Reads a passphrase from its file, if nobody but its owner may.
 pub fn read_passphrase(path: &Path) -> Result<Passphrase, Error> {
-    let bytes = read_secret(path, MAX_BYTES)?;
+    let bytes = read_secret(path, MAX_SECRET_BYTES)?;
     Passphrase::new(&bytes).map_err(|source| Error::Passphrase { path: path.to_owned(), source })
 }
 
@@ -59,10 +60,8 @@ fn read_once(path: &Path, most: u64) -> Result<(File, Zeroizing<Vec<u8>>), Error
     if !platform::is_private(&metadata) && !credential::is_private(path, &metadata) {
         return Err(Error::Mode { path: path.to_owned(), mode });
     }
-    // Room for all of it: growing would leave copies behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(most.min(metadata.len()) as usize + 1));
     let file = File::open(path).map_err(io)?;
-    (&file).take(most + 1).read_to_end(&mut bytes).map_err(io)?;
+    let bytes = platform::read_zeroizing(&file, most.min(metadata.len()), most + 1).map_err(io)?;
     if bytes.len() as u64 > most {
         return Err(Error::TooLarge { path: path.to_owned(), most });
     }
@@ -148,7 +147,7 @@ fn swap(one: &Path, other: &Path) -> bool {
 /// Has this process and all others change a file one after the other: each holds this from when it reads the file until it has written it.
 pub(super) fn lock(path: &Path) -> Option<File> {
     // The folder's, since the file is another one afterwards.
-    let folder = File::open(folder(path)).ok()?;
+    let folder = File::open(directory_of(path)).ok()?;
     // Where there are no locks, nobody waits.
     let _ = folder.lock();
     Some(folder)
@@ -157,7 +156,7 @@ pub(super) fn lock(path: &Path) -> Option<File> {
 /// Destroys what crashes have left of [`write_private`] beside this file.
 pub(super) fn sweep(path: &Path) -> Result<(), Error> {
     let io = |path: &Path, source| Error::Io { path: path.to_owned(), source };
-    let entries = match fs::read_dir(folder(path)) {
+    let entries = match fs::read_dir(directory_of(path)) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(|source| io(path, source))?,
     };
@@ -189,11 +188,7 @@ fn beside(path: &Path) -> OsString {
 
 /// Returns when the names in the file's folder are on disk.
 pub(crate) fn sync_names(path: &Path) -> std::io::Result<()> {
-    File::open(folder(path))?.sync_all()
-}
-
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    File::open(directory_of(path))?.sync_all()
 }
 
 /// Removes a secret file, if it is there, and overwrites it before. First the names in its folder must be on disk: if it was swapped with

@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn an_error_that_names_the_beginning_of_a_block_hides_nothing_behind_it() {
-        let check = |subject: &str, found: String| doctor::Check {
+        let check = |subject: &str, found: String| doctor::Finding {
             check: "trust file",
             subject: subject.into(),
             level: doctor::Severity::Failure,

@@ -44,7 +44,7 @@ pub(crate) struct CheckTargetArgs {
 impl RunCommand for Doctor {
     fn run(self) -> anyhow::Result<ExitCode> {
         let report = block_on(doctor::run(&self.patient.subject()?, operator::now()))?;
-        self.output.show(&report, |report| report.table(self.all))?;
+        self.output.show(&report, |report| doctor::render(report, self.all))?;
         Ok(if report.worst > Severity::Note { DEGRADED.into() } else { ExitCode::SUCCESS })
     }
 }

@@ -6,12 +6,12 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
 use super::files::certificate;
-use super::{Check, Severity};
+use super::{Finding, Severity};
 use crate::status::{Node, Report, Share, State, authority, node_problem};
 
 /// Looks at what the members said.
-pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check> {
-    let mut checks: Vec<Check> = status.nodes.iter().map(|node| told(member(node), node, status)).collect();
+pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Finding> {
+    let mut checks: Vec<Finding> = status.nodes.iter().map(|node| told(member(node), node, status)).collect();
     checks.push(versions(&status.nodes));
     checks.push(quorum(status));
     let anchors = trust.view().anchors();
@@ -27,7 +27,7 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check>
             None if keeps_from_work => Severity::Failure,
             None => Severity::Warning,
         };
-        Check::bad(level, "alarm", "", alarm.text.clone(), format!("see {}", alarm.page))
+        Finding::new(level, "alarm", "", alarm.text.clone(), format!("see {}", alarm.page))
     }));
     checks.extend(anchors.iter().map(|anchor| {
         let renew = "once this CA expires, no certificate that it issued is trusted; add its successor with \
@@ -38,26 +38,26 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Check>
 }
 
 /// What was found of a member, with the page of the alarm that says the same.
-fn told(check: Check, node: &Node, status: &Report) -> Check {
+fn told(check: Finding, node: &Node, status: &Report) -> Finding {
     let text = node_problem(node);
     let Some(alarm) = status.alarm_details.iter().find(|alarm| Some(&alarm.text) == text.as_ref()) else {
         return check;
     };
     let level = if alarm.acknowledged_until.is_some() { Severity::Note } else { check.level };
-    Check { level, advice: format!("{}; see {}", check.advice, alarm.page), ..check }
+    Finding { level, advice: format!("{}; see {}", check.advice, alarm.page), ..check }
 }
 
-fn member(node: &Node) -> Check {
+fn member(node: &Node) -> Finding {
     let (what, name) = ("member", node.name.as_str());
     if let Some(error) = &node.error {
         let found = format!("no answer from {}: {error}", node.address);
         let advice = "check that the server is running, that no firewall blocks it, and that its address, port and \
             identity key match the trust file";
-        return Check::bad(Severity::Warning, what, name, found, advice);
+        return Finding::new(Severity::Warning, what, name, found, advice);
     }
     let because = node.not_ready_because.clone().unwrap_or_else(|| "no reason given".into());
     match (node.ready, node.share) {
-        (_, Some(Share::Bad)) => Check::bad(
+        (_, Some(Share::Bad)) => Finding::new(
             Severity::Failure,
             what,
             name,
@@ -66,9 +66,15 @@ fn member(node: &Node) -> Check {
         ),
         (_, Some(Share::Closed)) => {
             let advice = "if the key share is locked, run `fairpostctl share open`; otherwise follow the reported reason";
-            Check::bad(Severity::Warning, what, name, format!("the server is not signing: {because}"), advice)
+            Finding::new(
+                Severity::Warning,
+                what,
+                name,
+                format!("the server is not signing: {because}"),
+                advice,
+            )
         }
-        (false, _) => Check::bad(
+        (false, _) => Finding::new(
             Severity::Warning,
             what,
             name,
@@ -78,12 +84,12 @@ fn member(node: &Node) -> Check {
         (true, _) => {
             let role = node.role.as_deref().unwrap_or("member");
             let lag = node.lag.unwrap_or_default();
-            Check::ok(what, name, format!("{role}, ready, {lag} entries behind"))
+            Finding::ok(what, name, format!("{role}, ready, {lag} entries behind"))
         }
     }
 }
 
-fn versions(nodes: &[Node]) -> Check {
+fn versions(nodes: &[Node]) -> Finding {
     let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {
         if let Some(version) = &node.version {
@@ -94,15 +100,19 @@ fn versions(nodes: &[Node]) -> Check {
     let list: Vec<String> =
         versions.iter().map(|(version, names)| format!("{version}: {}", names.join(", "))).collect();
     match versions.keys().copied().collect::<Vec<_>>().as_slice() {
-        [] => {
-            Check::bad(Severity::Note, "version", "", "no member reported a version", "see the members above")
-        }
+        [] => Finding::new(
+            Severity::Note,
+            "version",
+            "",
+            "no member reported a version",
+            "see the members above",
+        ),
         [one] if *one == own => {
-            Check::ok("version", "", format!("all members run {own}, as does fairpostctl"))
+            Finding::ok("version", "", format!("all members run {own}, as does fairpostctl"))
         }
         [one] => {
             let found = format!("all members run {one}, but fairpostctl is {own}");
-            Check::bad(
+            Finding::new(
                 Severity::Note,
                 "version",
                 "",
@@ -112,12 +122,12 @@ fn versions(nodes: &[Node]) -> Check {
         }
         _ => {
             let advice = "continue the rolling upgrade: one server at a time, waiting until each is ready";
-            Check::bad(Severity::Warning, "version", "", list.join("; "), advice)
+            Finding::new(Severity::Warning, "version", "", list.join("; "), advice)
         }
     }
 }
 
-fn quorum(status: &Report) -> Check {
+fn quorum(status: &Report) -> Finding {
     let quorum = &status.quorum;
     let found = format!(
         "{} of {} members can sign, and the quorum is {}",
@@ -126,9 +136,9 @@ fn quorum(status: &Report) -> Check {
     match status.state {
         State::Unreached => {
             let advice = "no server answered: start the servers, or check the network path to them";
-            Check::bad(Severity::Failure, "quorum", "", found, advice)
+            Finding::new(Severity::Failure, "quorum", "", found, advice)
         }
-        State::NoQuorum => Check::bad(
+        State::NoQuorum => Finding::new(
             Severity::Failure,
             "quorum",
             "",
@@ -137,7 +147,7 @@ fn quorum(status: &Report) -> Check {
         ),
         _ if quorum.margin == 0 && quorum.faults > 0 => {
             let level = if status.is_acknowledged() { Severity::Note } else { Severity::Warning };
-            Check::bad(
+            Finding::new(
                 level,
                 "quorum",
                 "",
@@ -145,6 +155,6 @@ fn quorum(status: &Report) -> Check {
                 "one more failure loses quorum: bring the members listed above back up",
             )
         }
-        _ => Check::ok("quorum", "", found),
+        _ => Finding::ok("quorum", "", found),
     }
 }

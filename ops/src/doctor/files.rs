@@ -9,24 +9,24 @@ use fairpost_node::keys::ShareFile;
 use fairpost_node::store::Store;
 use fairpost_proto::ids::Timestamp;
 
-use super::{Check, Severity};
+use super::{Finding, Severity};
 use crate::{node, settings, startup};
 
 /// A certificate that ends within so many seconds should be renewed: 30 days.
 pub(super) const SOON: u64 = 30 * 86_400;
 
 /// Looks at the files of a node.
-pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Check> {
+pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Finding> {
     let name = &config.name;
     let mut secrets = [&config.identity, &config.tls, &config.share].into_iter();
     if secrets.any(|file| credential::is(file) && !file.exists()) {
         let found = "the server's secrets are systemd credentials, which only root can read, and only while the \
             server is running";
         let advice = "start the server, and rerun this command as root";
-        return vec![Check::bad(Severity::Note, "configuration", name, found, advice)];
+        return vec![Finding::new(Severity::Note, "configuration", name, found, advice)];
     }
     let mut checks = vec![match startup::validate(path) {
-        Ok(_) => Check::ok(
+        Ok(_) => Finding::ok(
             "configuration",
             name,
             format!("{} is consistent with the files it refers to", path.display()),
@@ -45,7 +45,7 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Check> {
                      start until then"
                 }
             };
-            Check::bad(Severity::Failure, "configuration", name, error.to_string(), advice)
+            Finding::new(Severity::Failure, "configuration", name, error.to_string(), advice)
         }
     }];
     checks.push(share(config));
@@ -64,17 +64,17 @@ pub(super) fn advertised(path: &Path, config: &Config) -> Option<String> {
 }
 
 /// The share, and the stores of a node that has used it.
-fn share(config: &Config) -> Check {
+fn share(config: &Config) -> Finding {
     let (what, name) = ("share", config.name.as_str());
     let ceremony = Paths::new(config);
     if ceremony.is_due(config) {
         let advice = "start the servers, and run `fairpostctl key ceremony`. If this server was ever part of the \
             cluster, do not start it: treat it as lost";
-        return Check::bad(Severity::Note, what, name, "the key ceremony has not been run yet", advice);
+        return Finding::new(Severity::Note, what, name, "the key ceremony has not been run yet", advice);
     }
     if joining::due(config).is_ok_and(|due| !due.is_nothing()) {
         let advice = "start the server, and apply the reconfiguration: `fairpostctl change apply`";
-        return Check::bad(
+        return Finding::new(
             Severity::Note,
             what,
             name,
@@ -85,10 +85,10 @@ fn share(config: &Config) -> Check {
     if ceremony.is_without_share(config) {
         let found = "no key share: the key was generated without this server, or the file is lost";
         let advice = "the server answers requests but does not sign; if it had a share file, restore it";
-        return Check::bad(Severity::Warning, what, name, found, advice);
+        return Finding::new(Severity::Warning, what, name, found, advice);
     }
     let Ok(trust) = settings::own_trust(config) else {
-        return Check::bad(
+        return Finding::new(
             Severity::Failure,
             what,
             name,
@@ -101,12 +101,12 @@ fn share(config: &Config) -> Check {
         Err(error) => {
             let advice =
                 "restore this server's own current share file; never use another server's, or an old one";
-            return Check::bad(Severity::Failure, what, name, error.to_string(), advice);
+            return Finding::new(Severity::Failure, what, name, error.to_string(), advice);
         }
     };
     use fairpost_node::keys::{KeySource as _, ShareAvailability};
     if share.is_erased() {
-        return Check::ok(what, name, "the key share was erased, because its epoch has ended");
+        return Finding::ok(what, name, "the key share was erased, because its epoch has ended");
     }
     // The log first: with it the node has lost more.
     let lost = [
@@ -125,11 +125,11 @@ fn share(config: &Config) -> Check {
         let folder = config.data.join(store.name());
         if share.witness().is_some() && !folder.is_dir() {
             let found = format!("the server has run before, but {} is missing", folder.display());
-            return Check::bad(Severity::Failure, what, name, found, advice);
+            return Finding::new(Severity::Failure, what, name, found, advice);
         }
     }
     match (share.held(), &config.passphrase) {
-        (ShareAvailability::Open, _) => Check::bad(
+        (ShareAvailability::Open, _) => Finding::new(
             Severity::Note,
             what,
             name,
@@ -138,16 +138,16 @@ fn share(config: &Config) -> Check {
         ),
         // As above: it may be there when the node starts.
         (_, Some(file)) if file.exists() || credential::is(file) => {
-            Check::ok(what, name, "encrypted; unlocked at startup with the passphrase file")
+            Finding::ok(what, name, "encrypted; unlocked at startup with the passphrase file")
         }
-        (_, Some(file)) => Check::bad(
+        (_, Some(file)) => Finding::new(
             Severity::Warning,
             what,
             name,
             format!("encrypted, but the passphrase file {} is missing", file.display()),
             "create the passphrase file, or unlock the key share after each start: `fairpostctl share open`",
         ),
-        (_, None) => Check::ok(what, name, "encrypted; must be unlocked manually after each start"),
+        (_, None) => Finding::ok(what, name, "encrypted; must be unlocked manually after each start"),
     }
 }
 
@@ -158,9 +158,9 @@ pub(super) fn certificate(
     end: Timestamp,
     now: Timestamp,
     renew: &str,
-) -> Check {
+) -> Finding {
     if end <= now {
-        return Check::bad(
+        return Finding::new(
             Severity::Failure,
             what,
             of,
@@ -170,7 +170,7 @@ pub(super) fn certificate(
     }
     let days = (end.seconds() - now.seconds()) / 86_400;
     if end.seconds() - now.seconds() < SOON {
-        return Check::bad(
+        return Finding::new(
             Severity::Warning,
             what,
             of,
@@ -178,5 +178,5 @@ pub(super) fn certificate(
             format!("renew it: {renew}"),
         );
     }
-    Check::ok(what, of, format!("expires in {days} days"))
+    Finding::ok(what, of, format!("expires in {days} days"))
 }

@@ -10,7 +10,7 @@ use fairpost_node::config::Config;
 use fairpost_node::host::usage::{self, FreeSpaceLevel, ROOMY};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Check, Severity};
+use super::{Finding, Severity};
 
 /// A synced write should not take longer, at the median.
 const SLOW: Duration = Duration::from_millis(20);
@@ -32,7 +32,7 @@ const TIME: [&str; 5] = [
 ];
 
 /// Looks at the machine of this node.
-pub(super) async fn look(config: &Config, advertised: Option<String>, patience: Duration) -> Vec<Check> {
+pub(super) async fn look(config: &Config, advertised: Option<String>, patience: Duration) -> Vec<Finding> {
     let name = config.name.as_str();
     let mut checks = vec![room(config), speed(config)];
     checks.push(files(name, config.limits.connections as u64));
@@ -54,10 +54,10 @@ fn there(path: &Path) -> &Path {
     path.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new("/"))
 }
 
-fn room(config: &Config) -> Check {
+fn room(config: &Config) -> Finding {
     let (what, name) = ("disk", config.name.as_str());
     let Some((free, all)) = usage::disk(there(&config.data)) else {
-        return Check::bad(
+        return Finding::new(
             Severity::Note,
             what,
             name,
@@ -71,7 +71,7 @@ fn room(config: &Config) -> Check {
 }
 
 /// What it means that so much of a disk is free.
-fn rated(name: &str, free: u64, percent: u64, found: String) -> Check {
+fn rated(name: &str, free: u64, percent: u64, found: String) -> Finding {
     let what = "disk";
     let advice = "free up space or enlarge the disk: a server whose disk is full rejects new exchanges, though it still serves \
          proofs";
@@ -79,24 +79,24 @@ fn rated(name: &str, free: u64, percent: u64, found: String) -> Check {
         // It is far from full.
         FreeSpaceLevel::Little | FreeSpaceLevel::Gone if percent >= ROOMY => {
             let advice = "the disk is too small: a server needs at least 1 GiB for its log and ledger";
-            Check::bad(Severity::Warning, what, name, found, advice)
+            Finding::new(Severity::Warning, what, name, found, advice)
         }
-        FreeSpaceLevel::Enough => Check::ok(what, name, found),
+        FreeSpaceLevel::Enough => Finding::ok(what, name, found),
         FreeSpaceLevel::Tight => {
             let advice = "keep a third of the disk free: installing a snapshot needs space for a second copy of the \
                 ledger";
-            Check::bad(Severity::Note, what, name, found, advice)
+            Finding::new(Severity::Note, what, name, found, advice)
         }
-        FreeSpaceLevel::Little => Check::bad(Severity::Warning, what, name, found, advice),
-        FreeSpaceLevel::Gone => Check::bad(Severity::Failure, what, name, found, advice),
+        FreeSpaceLevel::Little => Finding::new(Severity::Warning, what, name, found, advice),
+        FreeSpaceLevel::Gone => Finding::new(Severity::Failure, what, name, found, advice),
     }
 }
 
-fn speed(config: &Config) -> Check {
+fn speed(config: &Config) -> Finding {
     let (what, name) = ("synced writes", config.name.as_str());
     let folder = there(&config.data);
     match time_writes(folder) {
-        Err(error) => Check::bad(
+        Err(error) => Finding::new(
             Severity::Failure,
             what,
             name,
@@ -108,9 +108,9 @@ fn speed(config: &Config) -> Check {
             let advice = "every verdict waits for three fsyncs: put the server's data on a dedicated SSD with \
                 power-loss protection";
             match median {
-                slow if slow > FAR_TOO_SLOW => Check::bad(Severity::Failure, what, name, found, advice),
-                slow if slow > SLOW => Check::bad(Severity::Warning, what, name, found, advice),
-                _ => Check::ok(what, name, found),
+                slow if slow > FAR_TOO_SLOW => Finding::new(Severity::Failure, what, name, found, advice),
+                slow if slow > SLOW => Finding::new(Severity::Warning, what, name, found, advice),
+                _ => Finding::ok(what, name, found),
             }
         }
     }
@@ -132,12 +132,12 @@ fn time_writes(folder: &Path) -> io::Result<Duration> {
     Ok(took.get(WRITES / 2).copied().unwrap_or_default())
 }
 
-fn files(name: &str, connections: u64) -> Check {
+fn files(name: &str, connections: u64) -> Finding {
     let what = "open files";
     let needed = connections.saturating_add(FILES);
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let Some(limit) = open_files(&limits) else {
-        return Check::bad(
+        return Finding::new(
             Severity::Note,
             what,
             name,
@@ -152,9 +152,9 @@ fn files(name: &str, connections: u64) -> Check {
         // The node may run with another limit than this command.
         let advice =
             "raise `ulimit -n` before starting a server from this shell; the systemd unit sets LimitNOFILE";
-        return Check::bad(Severity::Note, what, name, found, advice);
+        return Finding::new(Severity::Note, what, name, found, advice);
     }
-    Check::ok(what, name, found)
+    Finding::ok(what, name, found)
 }
 
 /// The soft limit in a text of the form of `/proc/self/limits`.
@@ -166,11 +166,11 @@ pub(super) fn open_files(limits: &str) -> Option<u64> {
     }
 }
 
-fn backlog(name: &str) -> Check {
+fn backlog(name: &str) -> Finding {
     let what = "backlog";
     let read = std::fs::read_to_string("/proc/sys/net/core/somaxconn");
     match read.ok().and_then(|text| text.trim().parse::<u64>().ok()) {
-        Some(found) if found < BACKLOG => Check::bad(
+        Some(found) if found < BACKLOG => Finding::new(
             Severity::Note,
             what,
             name,
@@ -178,14 +178,14 @@ fn backlog(name: &str) -> Check {
             format!("set sysctl net.core.somaxconn={BACKLOG} to absorb bursts of connections"),
         ),
         Some(found) => {
-            Check::ok(what, name, format!("the kernel limits the listen backlog to {found} connections"))
+            Finding::ok(what, name, format!("the kernel limits the listen backlog to {found} connections"))
         }
-        None => Check::bad(Severity::Note, what, name, "can't be determined on this system", "nothing"),
+        None => Finding::new(Severity::Note, what, name, "can't be determined on this system", "nothing"),
     }
 }
 
 /// Whether somebody serves at this address, or could.
-async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Duration) -> Check {
+async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Duration) -> Finding {
     let mut bound = TcpListener::bind(address).await;
     let has_failed = bound.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::AddrInUse);
     if has_failed && address.ip() == Ipv6Addr::UNSPECIFIED {
@@ -198,7 +198,7 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
                 "start the server, unless a finding above says not to: `fairpostd run`, or `systemctl start \
                  fairpostd@{name}`"
             );
-            return Check::bad(
+            return Finding::new(
                 Severity::Note,
                 what,
                 name,
@@ -210,7 +210,7 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
     };
     if bound.kind() != io::ErrorKind::AddrInUse {
         let found = format!("can't bind to {address}: {bound}");
-        return Check::bad(
+        return Finding::new(
             Severity::Failure,
             what,
             name,
@@ -223,8 +223,8 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
         near.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     match tokio::time::timeout(patience, TcpStream::connect(near)).await {
-        Ok(Ok(_)) => Check::ok(what, name, format!("the server answers on {address}")),
-        _ => Check::bad(
+        Ok(Ok(_)) => Finding::ok(what, name, format!("the server answers on {address}")),
+        _ => Finding::new(
             Severity::Failure,
             what,
             name,
@@ -235,10 +235,10 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
 }
 
 /// Whether a server that runs is reached at the address that others have of it.
-async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience: Duration) -> Check {
+async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience: Duration) -> Finding {
     let what = "own address";
     let problem = match tokio::time::timeout(patience, TcpStream::connect(advertised)).await {
-        Ok(Ok(_)) => return Check::ok(what, name, format!("reachable at {advertised}")),
+        Ok(Ok(_)) => return Finding::ok(what, name, format!("reachable at {advertised}")),
         Ok(Err(error)) => error.to_string(),
         Err(_elapsed) => "no answer".to_owned(),
     };
@@ -248,16 +248,16 @@ async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience:
          try it from another machine",
         listen.port()
     );
-    Check::bad(Severity::Warning, what, name, found, advice)
+    Finding::new(Severity::Warning, what, name, found, advice)
 }
 
 /// Whether something sets the clock.
-pub(super) fn time_service() -> Option<Check> {
+pub(super) fn time_service() -> Option<Finding> {
     let what = "time service";
     let found = TIME.iter().find(|path| Path::new(path).exists());
     Some(match found {
-        Some(path) => Check::ok(what, "", format!("{path} exists")),
-        None => Check::bad(
+        Some(path) => Finding::ok(what, "", format!("{path} exists")),
+        None => Finding::new(
             Severity::Note,
             what,
             "",

@@ -19,122 +19,28 @@ mod machine;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use fairpost::diagnosis::{Finding, Report, Severity};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::Timestamp;
-use serde::Serialize;
 
 use crate::cluster::{Cluster, newest_trust};
 use crate::status::survey;
 use crate::{local_epochs, settings, table};
 
-/// The version of the JSON form.
-const VERSION: u32 = 1;
-
-/// The severity of a check's result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Severity {
-    /// As it should be.
-    Ok,
-    /// Worth knowing; it need not be wrong.
-    Note,
-    /// To be mended in time.
-    Warning,
-    /// It keeps the node or the cluster from its work.
-    Failure,
-}
-
-impl Severity {
-    const fn word(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Note => "note",
-            Self::Warning => "warning",
-            Self::Failure => "FAILURE",
-        }
+/// The report as a table. Checks that passed are listed only with `all`, and only if another one did not.
+pub fn render(report: &Report, all: bool) -> String {
+    if report.worst == Severity::Ok {
+        return report.summary(all);
     }
-}
-
-/// What one check found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Check {
-    /// What was looked at, in a word or two.
-    pub check: &'static str,
-    /// Whose: a node's name, or empty for the whole cluster.
-    pub subject: String,
-    /// How bad it is.
-    pub level: Severity,
-    /// What was found.
-    pub found: String,
-    /// What to do; empty if nothing.
-    pub advice: String,
-}
-
-impl Check {
-    fn ok(check: &'static str, subject: &str, found: impl Into<String>) -> Self {
-        Self {
-            check,
-            subject: subject.into(),
-            level: Severity::Ok,
-            found: found.into(),
-            advice: String::new(),
-        }
-    }
-
-    fn bad(
-        level: Severity,
-        check: &'static str,
-        subject: &str,
-        found: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> Self {
-        Self { check, subject: subject.into(), level, found: found.into(), advice: advice.into() }
-    }
-}
-
-/// Serialised, the JSON form of `fairpostctl doctor`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Report {
-    /// Version of this form: 1.
-    pub version: u32,
-    /// The worst of all.
-    pub worst: Severity,
-    /// What was found, in the order in which it was looked at.
-    pub checks: Vec<Check>,
-}
-
-impl Report {
-    fn new(checks: Vec<Check>) -> Self {
-        let worst = checks.iter().map(|check| check.level).max().unwrap_or(Severity::Ok);
-        Self { version: VERSION, worst, checks }
-    }
-
-    /// For people: what is wrong in full; what is not, where it is wanted.
-    pub fn table(&self, all: bool) -> String {
-        let head = ["", "CHECK", "OF", "FOUND"].map(str::to_owned);
-        let shown = self.checks.iter().filter(|check| all || check.level > Severity::Ok);
-        let rows = shown.map(|check| {
-            [check.level.word().into(), check.check.into(), check.subject.clone(), check.found.clone()]
-        });
-        let lines = table::text(std::iter::once(head).chain(rows));
-        let mut text = String::new();
-        let shown = self.checks.iter().filter(|check| all || check.level > Severity::Ok);
-        let advice = std::iter::once("").chain(shown.map(|check| check.advice.as_str()));
-        for (line, advice) in lines.lines().zip(advice) {
-            text.push_str(line);
-            text.push('\n');
-            if !advice.is_empty() {
-                text.push_str(&format!("         -> {advice}\n"));
-            }
-        }
-        let fine = self.checks.iter().filter(|check| check.level == Severity::Ok).count();
-        let count = self.checks.len();
-        match self.worst {
-            Severity::Ok => format!("all {count} checks are ok\n"),
-            _ if all => text,
-            _ => format!("{text}\n{fine} of {count} checks are ok; --all shows them\n"),
-        }
-    }
+    let head = ["", "CHECK", "OF", "FOUND"].map(str::to_owned);
+    let rows = report.shown(all).map(|check| {
+        [check.level.label().into(), check.check.into(), check.subject.clone(), check.found.clone()]
+    });
+    let table = table::text(std::iter::once(head).chain(rows));
+    let mut lines = table.lines();
+    let mut text = format!("{}\n", lines.next().unwrap_or_default());
+    text.extend(report.shown(all).zip(lines).map(|(check, line)| check.with_advice(line)));
+    text + &report.summary(all)
 }
 
 /// The servers and the cluster to check.
@@ -155,7 +61,7 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
     for path in &subject.configs {
         match local_epochs::running(path) {
             Ok(running) => servers.extend(running),
-            Err(retired) => checks.push(Check::bad(
+            Err(retired) => checks.push(Finding::new(
                 Severity::Note,
                 "configuration",
                 "",
@@ -172,7 +78,7 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
                     error.to_string(),
                     "fix the configuration; `fairpostctl config show` shows where each value comes from",
                 );
-                checks.push(Check::bad(
+                checks.push(Finding::new(
                     Severity::Failure,
                     "configuration",
                     &path.display().to_string(),
@@ -203,7 +109,7 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
     match subject.cluster.as_ref().or(own.as_ref()) {
         Some(cluster) => match survey(cluster).await {
             Ok(status) => checks.extend(cluster::look(&cluster.trust, &status, now)),
-            Err(stranger) => checks.push(Check::bad(
+            Err(stranger) => checks.push(Finding::new(
                 Severity::Failure,
                 "cluster",
                 "",
@@ -211,7 +117,7 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
                 "specify the key of one of the cluster's operators with --operator",
             )),
         },
-        None => checks.push(Check::bad(
+        None => checks.push(Finding::new(
             Severity::Note,
             "cluster",
             "",

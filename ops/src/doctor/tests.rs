@@ -4,21 +4,24 @@ use super::*;
 use crate::blame::tests::trust;
 use crate::status::{Answer, Probe, Report as Status};
 
-fn check(level: Severity) -> Check {
-    Check::bad(level, "disk", "n1", "it is full", "make room")
+fn check(level: Severity) -> Finding {
+    Finding::new(level, "disk", "n1", "it is full", "make room")
 }
 
 #[test]
 fn what_is_wrong_comes_with_what_to_do_and_the_worst_counts() {
-    let report =
-        Report::new(vec![Check::ok("port", "n1", "served"), check(Severity::Warning), check(Severity::Note)]);
+    let report = Report::new(vec![
+        Finding::ok("port", "n1", "served"),
+        check(Severity::Warning),
+        check(Severity::Note),
+    ]);
     assert_eq!(report.worst, Severity::Warning);
-    let text = report.table(false);
+    let text = render(&report, false);
     assert!(text.contains("warning  disk") && text.contains("-> make room"), "{text}");
     assert!(!text.contains("served") && text.contains("1 of 3 checks are ok"), "{text}");
-    assert!(report.table(true).contains("served"));
-    let fine = Report::new(vec![Check::ok("port", "n1", "served")]);
-    assert_eq!((fine.worst, fine.table(false).as_str()), (Severity::Ok, "all 1 checks are ok\n"));
+    assert!(render(&report, true).contains("served"));
+    let fine = Report::new(vec![Finding::ok("port", "n1", "served")]);
+    assert_eq!((fine.worst, render(&fine, false).as_str()), (Severity::Ok, "all 1 checks are ok\n"));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //!   parsed by `fairpost-proto`.
 //! - [`tls`]: authenticates the peer. Server, SDK and operators' tools share it.
 //! - [`limits`]: the largest messages, to be set on clients and servers.
-//! - [`platform`]: what all programs must tolerate in a container.
+//! - [`platform`]: secret files, and what all programs must tolerate in a container.
 
 pub mod limits;
 pub mod platform;

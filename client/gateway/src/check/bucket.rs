@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Check, Finding, Level};
+use super::{Check, Finding, Severity};
 use crate::Config;
 use crate::files::Files;
 
@@ -27,12 +27,12 @@ pub(super) async fn look(config: &Config, limit: Duration) -> Vec<Finding> {
         Ok(None) => {
             let found =
                 "the credentials come from the environment; who else can read their source was not checked";
-            checks.push(check.is(Level::Note, found, USE_PRIVATE_FILE));
+            checks.push(check.is(Severity::Note, found, USE_PRIVATE_FILE));
         }
         Err(error) => {
             // The service may get variables that this shell lacks.
             let found = format!("the bucket was not checked: {error:#}");
-            checks.push(check.is(Level::Warning, found, USE_PRIVATE_FILE));
+            checks.push(check.is(Severity::Warning, found, USE_PRIVATE_FILE));
             return checks;
         }
     }
@@ -49,7 +49,7 @@ fn shared_environment(path: &Path) -> Option<Finding> {
         Err(error) => {
             let advice =
                 "make sure that it does not set AWS_SECRET_ACCESS_KEY: the cluster's servers read it too";
-            return Some(check.is(Level::Note, format!("it cannot be read: {error}"), advice));
+            return Some(check.is(Severity::Note, format!("it cannot be read: {error}"), advice));
         }
     };
     let sets_secret = String::from_utf8_lossy(&text).lines().filter_map(|line| line.split_once('=')).any(
@@ -63,7 +63,7 @@ fn shared_environment(path: &Path) -> Option<Finding> {
     let advice =
         format!("{USE_PRIVATE_FILE}; remove the AWS_ variables here, restart, and revoke the old key");
     Some(check.is(
-        Level::Warning,
+        Severity::Warning,
         "it sets AWS_SECRET_ACCESS_KEY, and the cluster's servers read it too",
         &advice,
     ))
@@ -75,7 +75,7 @@ fn credentials_file(path: &Path) -> Finding {
     let advice = format!("chown fairpost-gateway: {name}; chmod 600 {name}");
     match Files::are_credentials_exposed(path) {
         Ok(false) => check.ok("its mode denies access to other users"),
-        Ok(true) => check.is(Level::Warning, "other users can access it", &advice),
+        Ok(true) => check.is(Severity::Warning, "other users can access it", &advice),
         Err(error) => check.fails(error, &advice),
     }
 }
@@ -110,8 +110,8 @@ mod tests {
         let path = directory.path().join("fairpost");
         assert_eq!(shared_environment(&path), None);
         for (text, level) in [
-            ("#AWS_SECRET_ACCESS_KEY=hunter2\nAWS_PROFILE=gateway\n", Level::Ok),
-            ("FAIRPOSTD_LOG=info\n AWS_SECRET_ACCESS_KEY=\"hunter2\"\n", Level::Warning),
+            ("#AWS_SECRET_ACCESS_KEY=hunter2\nAWS_PROFILE=gateway\n", Severity::Ok),
+            ("FAIRPOSTD_LOG=info\n AWS_SECRET_ACCESS_KEY=\"hunter2\"\n", Severity::Warning),
         ] {
             fs::write(&path, text).unwrap();
             let finding = shared_environment(&path).unwrap();
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn world_readable_credentials_are_found() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        for (mode, level) in [(0o600, Level::Ok), (0o640, Level::Ok), (0o644, Level::Warning)] {
+        for (mode, level) in [(0o600, Severity::Ok), (0o640, Severity::Ok), (0o644, Severity::Warning)] {
             fs::set_permissions(file.path(), Permissions::from_mode(mode)).unwrap();
             assert_eq!(credentials_file(file.path()).level, level, "{mode:o}");
         }
@@ -158,7 +158,7 @@ mod tests {
         let endpoint = listener.local_addr().unwrap();
         tokio::spawn(async move { axum::serve(listener, routes).await });
         for (bucket, level, words) in
-            [("listable", Level::Ok, "missing"), ("other", Level::Failure, "s3:ListBucket")]
+            [("listable", Severity::Ok, "missing"), ("other", Severity::Failure, "s3:ListBucket")]
         {
             let config =
                 Provider::new().config(&format!("files = 's3://{bucket}?endpoint=http://{endpoint}'\n"));

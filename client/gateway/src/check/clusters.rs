@@ -8,7 +8,7 @@ use fairpost::seal::clock::Clock;
 use fairpost::{Trust, trust};
 use tokio::time::timeout;
 
-use super::{Check, Finding, Level};
+use super::{Check, Finding, Severity};
 use crate::config::{self, Config};
 use crate::provider_ca::{self, CaRole};
 
@@ -59,7 +59,7 @@ async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, pat
             check.fails(found, advice)
         }
         wrong => {
-            let level = if wrong.is_refused() { Level::Failure } else { Level::Warning };
+            let level = if wrong.is_refused() { Severity::Failure } else { Severity::Warning };
             check.is(level, wrong, "synchronize the clock with NTP: chrony or systemd-timesyncd")
         }
     }
@@ -77,14 +77,14 @@ fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folde
              `fairpostctl authority add`",
         ),
         (CaRole::Customers, None, true) => check.is(
-            Level::Note,
+            Severity::Note,
             format!(
                 "the cluster trusts {key} for any address, so whoever has its key can write in anybody's name"
             ),
             "use a CA that is name-constrained to the customers' domains: `fairpostctl ca init --domain`",
         ),
         (CaRole::Recipients, None, false) => check.is(
-            Level::Warning,
+            Severity::Warning,
             format!("{key} is name-constrained: recipients in other domains can't accept without a card"),
             "use a CA without name constraints",
         ),

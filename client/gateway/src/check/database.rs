@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Check, Finding, Level};
+use super::{Check, Finding, Severity};
 use crate::Config;
 use crate::files::Files;
 use crate::store::{Database, schema};
@@ -32,7 +32,7 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
     }
     let Some(database) = database else {
         return Ok(vec![check.is(
-            Level::Note,
+            Severity::Note,
             "the database does not exist yet",
             "the gateway creates it at its first start",
         )]);
@@ -43,14 +43,14 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
         overdue => {
             let advice =
                 "no gateway is processing the queue: start a gateway that uses this database, or see its log";
-            check.is(Level::Warning, format!("{overdue} of {} tasks are overdue", backlog.all), advice)
+            check.is(Severity::Warning, format!("{overdue} of {} tasks are overdue", backlog.all), advice)
         }
     }];
     let version = database.schema_version().await?;
     if version < schema::CURRENT {
         let found = format!("the database has schema {version}, and this program uses {}", schema::CURRENT);
         findings.push(check.is(
-            Level::Note,
+            Severity::Note,
             found,
             "the gateway migrates it at its next start: make a backup first",
         ));
@@ -59,7 +59,7 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
     if unencrypted > 0 {
         let advice =
             "a running gateway encrypts them in the background; if the number does not fall, see its log";
-        findings.push(check.is(Level::Note, format!("{unencrypted} mails are not encrypted yet"), advice));
+        findings.push(check.is(Severity::Note, format!("{unencrypted} mails are not encrypted yet"), advice));
     }
     findings.extend(key_fits(config, &database.sample_secrets().await?));
     Ok(findings)

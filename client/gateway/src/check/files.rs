@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use super::{Check, Finding, Level, there};
+use super::{Check, Finding, Severity, there};
 
 use crate::vault::Vault;
 use crate::{Config, localhost, provider_ca};
@@ -15,7 +15,7 @@ pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let mut checks = vec![keys(config), recovery(config)];
     checks.extend(provider_ca::all(config).map(|(certified, folder)| ends(config, certified, folder)));
     checks.push(data(config));
-    if checks.last().is_some_and(|data| data.level <= Level::Note) {
+    if checks.last().is_some_and(|data| data.level <= Severity::Note) {
         checks.extend(super::database::look(config).await);
     }
     checks
@@ -40,7 +40,7 @@ fn recovery(config: &Config) -> Finding {
         let advice = "create a recovery key on a separate machine (`age-keygen`), keep it in a safe, and put its \
                       `age1…` in `recovery`";
         return check.is(
-            Level::Warning,
+            Severity::Warning,
             "there is no recovery key: losing the gateway's key loses all stored mails and customers' identities",
             advice,
         );
@@ -64,7 +64,7 @@ fn ends(config: &Config, certified: provider_ca::CaRole, folder: &Path) -> Findi
                   cluster's operators add it (`fairpostctl authority add`)";
     match days {
         0 => check.fails(format!("the CA certificate expires at {end}"), advice),
-        1..SOON => check.is(Level::Warning, format!("{days} days are left"), advice),
+        1..SOON => check.is(Severity::Warning, format!("{days} days are left"), advice),
         _ => check.ok(format!("{days} days are left")),
     }
 }
@@ -80,11 +80,11 @@ fn data(config: &Config) -> Finding {
     if Some(found.uid()) != localhost::user() {
         let advice = "run the check as the gateway's user, who owns the database: `runuser -u fairpost -- \
                       fairpost-gateway check …`";
-        return check.is(Level::Warning, format!("{} is owned by another user", folder.display()), advice);
+        return check.is(Severity::Warning, format!("{} is owned by another user", folder.display()), advice);
     }
     if folder != config.data {
         return check.is(
-            Level::Note,
+            Severity::Note,
             "the directory does not exist yet",
             "the gateway creates it at its first start",
         );
@@ -92,7 +92,7 @@ fn data(config: &Config) -> Finding {
     if !fairpost_api::platform::is_private(&found) {
         let advice = format!("chmod 700 {name}");
         return check.is(
-            Level::Warning,
+            Severity::Warning,
             format!("other users can access the directory (mode {:o})", found.mode() & 0o777),
             &advice,
         );

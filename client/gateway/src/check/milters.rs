@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::postfix::{Postfix, list};
-use super::{Check, Finding, Level};
+use super::{Check, Finding, Severity};
 use crate::Config;
 
 pub(super) async fn look(postfix: &Postfix, config: &Config, patience: Duration) -> Vec<Finding> {
@@ -19,7 +19,11 @@ pub(super) async fn look(postfix: &Postfix, config: &Config, patience: Duration)
             let found = format!(
                 "no milter DKIM-signs the mail that {back} accepts: other providers may refuse certified mail"
             );
-            checks.push(Check { name: "Postfix", subject: "smtpd_milters" }.is(Level::Note, found, advice));
+            checks.push(Check { name: "Postfix", subject: "smtpd_milters" }.is(
+                Severity::Note,
+                found,
+                advice,
+            ));
         }
         for milter in &milters {
             checks.extend(reached(milter.address, patience).await);
@@ -66,7 +70,7 @@ fn default_action(service: &str, milters: &[Milter<'_>]) -> Option<Finding> {
     let advice = format!(
         "give {service} `-o milter_default_action=tempfail`, and its milters no other default_action"
     );
-    Some(check.is(Level::Warning, found, &advice))
+    Some(check.is(Severity::Warning, found, &advice))
 }
 
 /// Incoming mail is strangers', and comes back at a port that signs nothing.

@@ -30,52 +30,9 @@ mod services;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::Serialize;
+pub use fairpost::diagnosis::{Finding, Report, Severity};
 
 use crate::Config;
-
-/// The version of the JSON form.
-const VERSION: u32 = 1;
-
-/// How bad it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Level {
-    /// As it should be.
-    Ok,
-    /// Worth knowing; it need not be wrong.
-    Note,
-    /// To be fixed in time.
-    Warning,
-    /// It keeps the gateway from its work.
-    Failure,
-}
-
-impl Level {
-    const fn word(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Note => "note",
-            Self::Warning => "warning",
-            Self::Failure => "FAILURE",
-        }
-    }
-}
-
-/// What one check found. Serialised, it is what `fairpostctl doctor` has.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
-    /// What was looked at, in a word or two.
-    pub check: &'static str,
-    /// Which one: a key of the configuration, a cluster, a name.
-    pub subject: String,
-    /// How bad it is.
-    pub level: Level,
-    /// What was found.
-    pub found: String,
-    /// What to do; empty if nothing.
-    pub advice: String,
-}
 
 /// One thing that is looked at.
 #[derive(Clone, Copy)]
@@ -85,57 +42,27 @@ struct Check<'c> {
 }
 
 impl Check<'_> {
-    fn is(self, level: Level, found: impl ToString, advice: &str) -> Finding {
-        let Self { name, subject } = self;
-        let (found, advice) = (found.to_string(), advice.to_owned());
-        Finding { check: name, subject: subject.to_owned(), level, found, advice }
+    fn is(self, level: Severity, found: impl ToString, advice: &str) -> Finding {
+        Finding::new(level, self.name, self.subject, found.to_string(), advice)
     }
 
     fn ok(self, found: impl ToString) -> Finding {
-        self.is(Level::Ok, found, "")
+        self.is(Severity::Ok, found, "")
     }
 
     fn fails(self, found: impl ToString, advice: &str) -> Finding {
-        self.is(Level::Failure, found, advice)
+        self.is(Severity::Failure, found, advice)
     }
 }
 
-/// All that was found. Serialised, the JSON form of `fairpost-gateway check`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Report {
-    /// Version of this form: 1.
-    pub version: u32,
-    /// The worst of all.
-    pub worst: Level,
-    /// What was found, in the order in which it was looked at.
-    pub checks: Vec<Finding>,
-}
-
-impl Report {
-    fn new(checks: Vec<Finding>) -> Self {
-        let worst = checks.iter().map(|check| check.level).max().unwrap_or(Level::Ok);
-        Self { version: VERSION, worst, checks }
-    }
-
-    /// For people: what is wrong in full; what is not, where it is wanted.
-    pub fn text(&self, all: bool) -> String {
-        let mut text = String::new();
-        for finding in self.checks.iter().filter(|finding| all || finding.level > Level::Ok) {
-            let Finding { check, subject, level, found, advice } = finding;
-            let subject = if subject.is_empty() { String::new() } else { format!(" {subject}") };
-            text.push_str(&format!("{:<8} {check}{subject}: {found}\n", level.word()));
-            if !advice.is_empty() {
-                text.push_str(&format!("         -> {advice}\n"));
-            }
-        }
-        let (fine, count) =
-            (self.checks.iter().filter(|check| check.level == Level::Ok).count(), self.checks.len());
-        match self.worst {
-            Level::Ok => format!("{text}all {count} checks are ok\n"),
-            _ if all => text,
-            _ => format!("{text}\n{fine} of {count} checks are ok; --all shows them\n"),
-        }
-    }
+/// The report as text, one line per finding. Checks that passed are listed only with `all`.
+pub fn render(report: &Report, all: bool) -> String {
+    let lines = report.shown(all).map(|finding| {
+        let Finding { check, subject, level, found, .. } = finding;
+        let subject = if subject.is_empty() { String::new() } else { format!(" {subject}") };
+        finding.with_advice(&format!("{:<8} {check}{subject}: {found}", level.label()))
+    });
+    lines.chain([report.summary(all)]).collect()
 }
 
 /// What to look at.

@@ -8,7 +8,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::{Check, Finding, Level};
+use super::{Check, Finding, Severity};
 use crate::Config;
 use crate::run::Component;
 
@@ -28,7 +28,7 @@ async fn own(check: Check<'_>, address: SocketAddr, patience: Duration) -> Findi
     let taken = match TcpListener::bind(address).await {
         Ok(_free) => {
             let advice = "start the gateway once no other check fails: `systemctl start fairpost-gateway`";
-            return check.is(Level::Note, format!("nothing listens on {address}"), advice);
+            return check.is(Severity::Note, format!("nothing listens on {address}"), advice);
         }
         Err(error) => error,
     };

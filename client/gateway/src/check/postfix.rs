@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use super::{Check, Finding, Level, milters};
+use super::{Check, Finding, Severity, milters};
 use crate::Config;
 pub(super) use postconf::{Postfix, list};
 
@@ -41,7 +41,7 @@ pub(super) async fn look(config: &Config, folder: Option<&Path>, patience: Durat
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let found = "postconf is not installed on this machine, so Postfix was not checked";
-            checks.push(check.is(Level::Note, found, "run this command where Postfix runs"));
+            checks.push(check.is(Severity::Note, found, "run this command where Postfix runs"));
         }
         Err(error) => checks.push(check.fails(error, "run `postfix check`")),
     }
@@ -98,7 +98,7 @@ impl Postfix {
         checks.extend(self.lost.iter().map(|(name, value)| {
             let found = format!("{name} is set twice, and \"{value}\" is overridden");
             let advice = format!("put all values of {name} on one line");
-            Check { name: "Postfix", subject: "main.cf" }.is(Level::Warning, found, &advice)
+            Check { name: "Postfix", subject: "main.cf" }.is(Severity::Warning, found, &advice)
         }));
         checks
     }
@@ -127,14 +127,14 @@ impl Postfix {
         if !keywords.split([',', ' ']).any(|keyword| keyword == "dsn") {
             let advice = "`-o smtpd_discard_ehlo_keywords=dsn,silent-discard`";
             let found = "the port offers DSN: senders would get a \"delivered\" notice for a mail that was only sealed";
-            return check.is(Level::Warning, found, advice);
+            return check.is(Severity::Warning, found, advice);
         }
         let rules = ["smtpd_sender_restrictions", "smtpd_recipient_restrictions", "smtpd_relay_restrictions"];
         if !rules.iter().any(|rule| self.value(port, rule).contains("sender_login_mismatch")) {
             let advice = "`-o smtpd_sender_restrictions=reject_sender_login_mismatch`, with smtpd_sender_login_maps: the gateway \
                           signs in the sender's name";
             return check.is(
-                Level::Warning,
+                Severity::Warning,
                 "any user of this port can send in another customer's name",
                 advice,
             );

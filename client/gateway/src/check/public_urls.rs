@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 
-use super::{Check, Finding, Level};
+use super::{Check, Finding, Severity};
 use crate::Config;
 
 /// A web server's certificate with fewer days should have been renewed.
@@ -47,7 +47,7 @@ async fn page(key: &str, address: &str, patience: Duration) -> Finding {
     }
     if url.scheme() != "https" {
         let advice = "put a reverse proxy with a TLS certificate in front of the gateway, and use https://";
-        return check.is(Level::Warning, format!("{address} is not encrypted"), advice);
+        return check.is(Severity::Warning, format!("{address} is not encrypted"), advice);
     }
     certificate(check, url, patience).await
 }
@@ -85,7 +85,7 @@ async fn certificate(check: Check<'_>, url: Url, patience: Duration) -> Finding 
     match days {
         Some(days) if days < SOON => {
             let advice = "renew the certificate, and check that automatic renewal is running (`systemctl list-timers`)";
-            check.is(Level::Warning, format!("the certificate of {url} expires in {days} days"), advice)
+            check.is(Severity::Warning, format!("the certificate of {url} expires in {days} days"), advice)
         }
         _ => check.ok(format!("{url} is reachable, and its certificate is valid")),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tokio::time::timeout;
 
-use super::{Check, Finding, Level};
+use super::{Check, Finding, Severity};
 use crate::Config;
 use crate::brand::Brands;
 use crate::clusters::Clusters;
@@ -28,7 +28,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         let check = Check { name: "sms", subject: "" };
         checks.push(match SmsService::open(settings) {
             Ok(_) => check.is(
-                Level::Note,
+                Severity::Note,
                 "the service was not called",
                 "send yourself a mail with Fairpost-SMS to test it",
             ),
@@ -82,7 +82,7 @@ fn texts(config: &Config) -> Vec<Finding> {
         let (missing, check) = (texts.missing(), Check { name: "texts", subject: texts.code() });
         let found =
             format!("{} texts are missing and shown in English, such as {}", missing.len(), missing.first()?);
-        Some(check.is(Level::Warning, found, "`fairpost-gateway texts` prints all texts"))
+        Some(check.is(Severity::Warning, found, "`fairpost-gateway texts` prints all texts"))
     };
     catalog.iter().filter_map(finding).collect()
 }
@@ -106,12 +106,12 @@ async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
     let found = format!("a test seal by {:?} succeeded; its certificate has {days} days left", seal.name());
     match settings.timestamp_url {
         _ if days < SEAL_RENEWAL_DAYS => check.is(
-            Level::Warning,
+            Severity::Warning,
             found,
             "renew the seal's certificate: once it has expired, no delivery certificate is issued",
         ),
         None => check.is(
-            Level::Note,
+            Severity::Note,
             found,
             "without `timestamp_url`, readers can't validate a seal after its certificate has expired",
         ),

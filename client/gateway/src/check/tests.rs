@@ -41,7 +41,7 @@ async fn shipped_postfix(changes: &[(&str, &str)]) -> (Postfix, tempfile::TempDi
 async fn found_in_postfix(config: &Config, changes: &[(&str, &str)]) -> Vec<Finding> {
     let (postfix, _directory) = shipped_postfix(changes).await;
     let mut found = postfix.look(config, "127.0.0.1:10025".parse().unwrap(), LIMIT).await;
-    found.retain(|finding| finding.level > Level::Ok);
+    found.retain(|finding| finding.level > Severity::Ok);
     found
 }
 
@@ -52,7 +52,7 @@ async fn nothing_is_wrong_with_postfix_as_shipped() {
 }
 
 /// Asserts that each change to the shipped files causes exactly one finding, with this subject, level and text.
-async fn assert_found(subject: &str, faults: &[(&str, &str, Level, &str)]) {
+async fn assert_found(subject: &str, faults: &[(&str, &str, Severity, &str)]) {
     let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
     for (from, to, level, words) in faults {
         let found = found_in_postfix(&config, &[(from, to)]).await;
@@ -66,9 +66,9 @@ async fn assert_found(subject: &str, faults: &[(&str, &str, Level, &str)]) {
 async fn aliases_expanded_twice_or_never_are_found() {
     let option = "\n  -o receive_override_options=no_address_mappings";
     let faults = [
-        (&*format!(":10027{option}"), ":10027", Level::Warning, "both smtp/inet"),
-        (&*format!(":10025{option}"), ":10025", Level::Warning, "both 10587/inet"),
-        (",no_milters", ",no_milters,no_address_mappings", Level::Warning, "neither smtp/inet"),
+        (&*format!(":10027{option}"), ":10027", Severity::Warning, "both smtp/inet"),
+        (&*format!(":10025{option}"), ":10025", Severity::Warning, "both 10587/inet"),
+        (",no_milters", ",no_milters,no_address_mappings", Severity::Warning, "neither smtp/inet"),
     ];
     assert_found("receive_override_options", &faults).await;
 }
@@ -77,12 +77,12 @@ async fn aliases_expanded_twice_or_never_are_found() {
 async fn backscatter_and_refused_return_paths_are_found() {
     let (maps, domains) = ("\nrelay_recipient_maps = ", "\nrelay_domains = ");
     let faults = [
-        (maps, "\n#", Level::Warning, "backscatter"),
-        (maps, &*format!("{maps}inline:{{ @certified.example.org=OK }}, "), Level::Warning, "backscatter"),
-        ("(bounce|code)", "bounce", Level::Failure, "code+"),
-        ("^(bounce|", "^(", Level::Failure, "bounce@"),
-        (domains, &*format!("{domains}example.com, "), Level::Warning, "relay domain example.com"),
-        (maps, &*format!("{maps}texthash:/nonexistent, "), Level::Note, "not checked"),
+        (maps, "\n#", Severity::Warning, "backscatter"),
+        (maps, &*format!("{maps}inline:{{ @certified.example.org=OK }}, "), Severity::Warning, "backscatter"),
+        ("(bounce|code)", "bounce", Severity::Failure, "code+"),
+        ("^(bounce|", "^(", Severity::Failure, "bounce@"),
+        (domains, &*format!("{domains}example.com, "), Severity::Warning, "relay domain example.com"),
+        (maps, &*format!("{maps}texthash:/nonexistent, "), Severity::Note, "not checked"),
     ];
     assert_found("relay_recipient_maps", &faults).await;
 }
@@ -90,9 +90,9 @@ async fn backscatter_and_refused_return_paths_are_found() {
 #[tokio::test]
 async fn role_addresses_without_a_reader_are_found() {
     let faults = [
-        ("\nvirtual_alias_maps = ", "\n#", Level::Warning, "postmaster@"),
-        ("=postmaster,", "=bounce@certified.example.org,", Level::Warning, "postmaster@"),
-        ("abuse@certified", "abuse@other", Level::Warning, "abuse@"),
+        ("\nvirtual_alias_maps = ", "\n#", Severity::Warning, "postmaster@"),
+        ("=postmaster,", "=bounce@certified.example.org,", Severity::Warning, "postmaster@"),
+        ("abuse@certified", "abuse@other", Severity::Warning, "abuse@"),
     ];
     assert_found("virtual_alias_maps", &faults).await;
 }
@@ -101,8 +101,8 @@ async fn role_addresses_without_a_reader_are_found() {
 async fn tables_are_searched_for_the_domain() {
     let literal = "relay_domains = certified.example.org";
     let faults = [
-        (literal, "relay_domains = inline:{ example.com=OK }", Level::Failure, "do not reach"),
-        ("org = fairpost:[127.0.0.1]:10025", "org = smtp:", Level::Failure, "do not reach"),
+        (literal, "relay_domains = inline:{ example.com=OK }", Severity::Failure, "do not reach"),
+        ("org = fairpost:[127.0.0.1]:10025", "org = smtp:", Severity::Failure, "do not reach"),
     ];
     assert_found("relay_domains", &faults).await;
     let table = [(literal, "relay_domains = inline:{ certified.example.org=OK }")];
@@ -120,10 +120,10 @@ async fn milter_that_fails_open_is_found() {
     let global = ("enable_long_queue_ids = yes", "milter_default_action = accept");
     let unpinned = ("  -o milter_default_action=tempfail\n", "");
     let own = ("smtpd_milters=unix:signer", "{ smtpd_milters = { unix:signer, default_action=accept } }");
-    assert_eq!(action(&[global]).await, Level::Ok);
-    assert_eq!(action(&[unpinned]).await, Level::Ok);
-    assert_eq!(action(&[global, unpinned]).await, Level::Warning);
-    assert_eq!(action(&[own]).await, Level::Warning);
+    assert_eq!(action(&[global]).await, Severity::Ok);
+    assert_eq!(action(&[unpinned]).await, Severity::Ok);
+    assert_eq!(action(&[global, unpinned]).await, Severity::Warning);
+    assert_eq!(action(&[own]).await, Severity::Warning);
 }
 
 #[tokio::test]
@@ -139,24 +139,26 @@ async fn second_gateway_needs_mynetworks_and_internal_hosts() {
     let reachable = ("127.0.0.1:10026 inet", "10026 inet");
     let trusted = ("mynetworks=127.0.0.0/8", "mynetworks=127.0.0.0/8,203.0.113.0/30");
     assert_eq!(levels(&[]).await, []);
-    assert_eq!(levels(&[second, trusted]).await, [Level::Warning, Level::Note]);
+    assert_eq!(levels(&[second, trusted]).await, [Severity::Warning, Severity::Note]);
 
     let shipped = include_str!("../../../../ops/postfix/opendkim.conf");
     std::fs::write(&opendkim, shipped).unwrap();
-    assert_eq!(levels(&[second, reachable]).await, [Level::Warning; 2]);
+    assert_eq!(levels(&[second, reachable]).await, [Severity::Warning; 2]);
     std::fs::write(&hosts, "# gateways\n203.0.113.2\n").unwrap();
     let in_file = format!("InternalHosts refile:{}", hosts.display());
     for line in ["InternalHosts 127.0.0.1, 203.0.113.2 # second", &in_file, "MTA mail.example.org"] {
         std::fs::write(&opendkim, format!("{shipped}{line}\n")).unwrap();
-        assert_eq!(levels(&[second, reachable, trusted]).await, [Level::Ok; 2], "{line}");
+        assert_eq!(levels(&[second, reachable, trusted]).await, [Severity::Ok; 2], "{line}");
     }
 }
 
 #[tokio::test]
 async fn relay_that_refuses_this_machine_is_found() {
-    for (reply, level) in
-        [("250 Ok", Level::Ok), ("451 4.7.1 Later", Level::Warning), ("554 5.7.1 Denied", Level::Failure)]
-    {
+    for (reply, level) in [
+        ("250 Ok", Severity::Ok),
+        ("451 4.7.1 Later", Severity::Warning),
+        ("554 5.7.1 Denied", Severity::Failure),
+    ] {
         let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let config =
             Provider::new().config(&format!("[relay]\naddress = '{}'\n", relay.local_addr().unwrap()));
@@ -179,25 +181,30 @@ async fn relay_that_refuses_this_machine_is_found() {
 async fn each_fault_of_postfix_is_found() {
     let filter = "content_filter=fairpost:[127.0.0.1]:10025";
     let faults = [
-        (filter, "syslog_name=x", Level::Failure, "content_filter"),
-        ("fairpost unix - - n - 10 lmtp", "fairpost unix - - n - 10 smtp", Level::Failure, "10587/inet"),
-        ("=dsn,silent-discard", "=", Level::Warning, "10587/inet"),
+        (filter, "syslog_name=x", Severity::Failure, "content_filter"),
+        ("fairpost unix - - n - 10 lmtp", "fairpost unix - - n - 10 smtp", Severity::Failure, "10587/inet"),
+        ("=dsn,silent-discard", "=", Severity::Warning, "10587/inet"),
         (
             "smtpd_sender_restrictions=reject_sender_login_mismatch",
             "syslog_name=x",
-            Level::Warning,
+            Severity::Warning,
             "10587/inet",
         ),
-        ("message_size_limit=18000000", "message_size_limit=24000000", Level::Failure, "message_size_limit"),
+        (
+            "message_size_limit=18000000",
+            "message_size_limit=24000000",
+            Severity::Failure,
+            "message_size_limit",
+        ),
         (
             "-o content_filter=\n",
             "-o content_filter=fairpost:[127.0.0.1]:10025\n",
-            Level::Failure,
+            Severity::Failure,
             "relay.address",
         ),
-        ("127.0.0.1:10026 inet", "127.0.0.1:10027 inet", Level::Failure, "relay.address"),
-        ("relay_domains = certified.example.org", "", Level::Failure, "relay_domains"),
-        ("transport_maps = ", "transport_maps = hash:/old\ntransport_maps = ", Level::Warning, "main.cf"),
+        ("127.0.0.1:10026 inet", "127.0.0.1:10027 inet", Severity::Failure, "relay.address"),
+        ("relay_domains = certified.example.org", "", Severity::Failure, "relay_domains"),
+        ("transport_maps = ", "transport_maps = hash:/old\ntransport_maps = ", Severity::Warning, "main.cf"),
     ];
     let config = Provider::new().config(SUBMISSION);
     for (from, to, level, subject) in faults {
@@ -220,17 +227,17 @@ async fn silent_and_misplaced_milters_are_found() {
         found.retain(|finding| finding.subject != "milter_default_action");
         found.into_iter().map(|finding| finding.level).collect::<Vec<_>>()
     };
-    assert_eq!(look("", "").await, [Level::Ok, Level::Ok]);
-    assert_eq!(look(&address, "").await, [Level::Note, Level::Ok]);
+    assert_eq!(look("", "").await, [Severity::Ok, Severity::Ok]);
+    assert_eq!(look(&address, "").await, [Severity::Note, Severity::Ok]);
     let signed = format!("\n  -o smtpd_milters={address}\n");
-    assert_eq!(look(",no_milters\n", &signed).await, [Level::Ok, Level::Failure]);
-    assert_eq!(look("127.0.0.1:10028 inet", "127.0.0.1:10029 inet").await, [Level::Ok, Level::Failure]);
+    assert_eq!(look(",no_milters\n", &signed).await, [Severity::Ok, Severity::Failure]);
+    assert_eq!(look("127.0.0.1:10028 inet", "127.0.0.1:10029 inet").await, [Severity::Ok, Severity::Failure]);
     drop(signer);
-    assert_eq!(look("", "").await, [Level::Failure, Level::Ok]);
+    assert_eq!(look("", "").await, [Severity::Failure, Severity::Ok]);
 }
 
 /// The worst that is found of each thing with this name.
-fn level(checks: &[Finding], check: &str) -> Level {
+fn level(checks: &[Finding], check: &str) -> Severity {
     checks.iter().filter(|finding| finding.check == check).map(|finding| finding.level).max().unwrap()
 }
 
@@ -240,17 +247,17 @@ async fn lost_and_open_files_are_found() {
     let look = async || files::look(&provider.config("")).await;
     let (key, authority) = (provider.folder.path().join("gateway.key"), provider.folder.path().join("ca"));
     let checks = look().await;
-    assert_eq!([level(&checks, "keys"), level(&checks, "authority")], [Level::Ok; 2], "{checks:#?}");
+    assert_eq!([level(&checks, "keys"), level(&checks, "authority")], [Severity::Ok; 2], "{checks:#?}");
     assert_eq!(
         [level(&checks, "recovery"), level(&checks, "data")],
-        [Level::Warning, Level::Note],
+        [Severity::Warning, Severity::Note],
         "{checks:#?}"
     );
 
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
     std::fs::remove_file(authority.join(ca::KEY)).unwrap();
     let checks = look().await;
-    assert_eq!([level(&checks, "keys"), level(&checks, "authority")], [Level::Failure; 2], "{checks:#?}");
+    assert_eq!([level(&checks, "keys"), level(&checks, "authority")], [Severity::Failure; 2], "{checks:#?}");
 }
 
 #[tokio::test]
@@ -262,14 +269,14 @@ async fn an_authority_that_no_cluster_knows_is_found() {
     let checks = look().await;
     assert_eq!(
         [level(&checks, "cluster"), level(&checks, name)],
-        [Level::Failure, Level::Note],
+        [Severity::Failure, Severity::Note],
         "{checks:#?}"
     );
     let authority = provider.folder.path().join("ca");
     std::fs::remove_dir_all(&authority).unwrap();
     ca::init(&authority, "Another CA", fairpost::now()).unwrap();
     let checks = look().await;
-    assert_eq!(level(&checks, name), Level::Failure, "{checks:#?}");
+    assert_eq!(level(&checks, name), Severity::Failure, "{checks:#?}");
 }
 
 #[tokio::test]
@@ -282,9 +289,9 @@ async fn an_authority_must_be_bound_just_so() {
         checks.iter().skip(1).map(|finding| finding.level).collect::<Vec<_>>()
     };
     // For customers, and for recipients.
-    assert_eq!(levels(&[]).await, [Level::Note, Level::Ok]);
-    assert_eq!(levels(&["example.org", "example.com"]).await, [Level::Ok, Level::Warning]);
-    assert_eq!(levels(&["example.org"]).await, [Level::Failure; 2]);
+    assert_eq!(levels(&[]).await, [Severity::Note, Severity::Ok]);
+    assert_eq!(levels(&["example.org", "example.com"]).await, [Severity::Ok, Severity::Warning]);
+    assert_eq!(levels(&["example.org"]).await, [Severity::Failure; 2]);
 }
 
 #[tokio::test]
@@ -301,12 +308,12 @@ async fn ports_and_the_way_to_postfix_are_tried() {
     });
     let patience = Duration::from_secs(60);
     let checks = ports::look(&config, patience).await;
-    assert_eq!([level(&checks, "port"), level(&checks, "Postfix")], [Level::Ok; 2], "{checks:#?}");
+    assert_eq!([level(&checks, "port"), level(&checks, "Postfix")], [Severity::Ok; 2], "{checks:#?}");
     drop(own);
     let checks = ports::look(&config, patience).await;
     assert_eq!(
         [level(&checks, "port"), level(&checks, "Postfix")],
-        [Level::Note, Level::Failure],
+        [Severity::Note, Severity::Failure],
         "{checks:#?}"
     );
     greeting.await.unwrap();
@@ -316,13 +323,13 @@ async fn ports_and_the_way_to_postfix_are_tried() {
 fn a_report_says_what_to_do() {
     let check = Check { name: "keys", subject: "gateway.key" };
     let report = Report::new(vec![check.ok("fine"), check.fails("it is gone", "make another one")]);
-    let text = report.text(false);
+    let text = render(&report, false);
     assert!(
         text.starts_with("FAILURE  keys gateway.key: it is gone\n         -> make another one\n"),
         "{text}"
     );
     assert!(text.ends_with("1 of 2 checks are ok; --all shows them\n"), "{text}");
-    assert_eq!(Report::new(vec![check.ok("fine")]).text(false), "all 1 checks are ok\n");
+    assert_eq!(render(&Report::new(vec![check.ok("fine")]), false), "all 1 checks are ok\n");
 }
 
 /// The keys of a table and of those in it, each with the names of its tables.

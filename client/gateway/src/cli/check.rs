@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use fairpost_gateway::check::{self, CheckOptions, Level};
+use fairpost_gateway::check::{self, CheckOptions, Severity};
 
 use super::output::OutputFormat;
 use super::{Configured, Exit, block_on};
@@ -38,7 +38,7 @@ impl Check {
             patience: Duration::from_secs(self.timeout),
         };
         let report = block_on(async { Ok(Box::pin(check::run(&subject)).await) })?;
-        self.form.print(&report, |report| report.text(self.all))?;
-        Ok(if report.worst > Level::Note { Exit::Degraded } else { Exit::Done })
+        self.form.print(&report, |report| check::render(report, self.all))?;
+        Ok(if report.worst > Severity::Note { Exit::Degraded } else { Exit::Done })
     }
 }

@@ -1,7 +1,10 @@
 //! Decodes a part's transfer encoding (RFC 2045 §6) as it is read.
 //!
 //! Decoding is lenient: characters outside the base64 alphabet are skipped, and a line that is not valid
-//! quoted-printable is kept as it is.
+//! quoted-printable is kept as it is. The decoding itself is `mail_parser`'s.
+//!
+//! The SDK's `mail::body` can't be used here. It recovers a sealed part that relays have altered, so it ends base64 at
+//! anything that looks like a footer and rewrites line ends, which would change a sender's attachments.
 
 use std::io::{self, BufRead, BufReader, Read};
 

@@ -2,7 +2,7 @@
 
 use super::Postfix;
 use crate::Config;
-use crate::check::{Check, Finding, Level};
+use crate::check::{Check, Finding, Severity};
 
 const OPTION: &str = "no_address_mappings";
 
@@ -31,11 +31,15 @@ fn around_filter(postfix: &Postfix, before: &str, after: &str) -> Finding {
         [false, false] => {
             let found =
                 format!("both {before} and {after} expand aliases and add BCCs, so some mail arrives twice");
-            check.is(Level::Warning, found, &format!("give {before} `-o receive_override_options={OPTION}`"))
+            check.is(
+                Severity::Warning,
+                found,
+                &format!("give {before} `-o receive_override_options={OPTION}`"),
+            )
         }
         [true, true] => {
             let found = format!("neither {before} nor {after} expands aliases");
-            check.is(Level::Warning, found, &format!("remove {OPTION} from the options of {after}"))
+            check.is(Severity::Warning, found, &format!("remove {OPTION} from the options of {after}"))
         }
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::{Postfix, list, networks};
 use crate::Config;
-use crate::check::{Check, Finding, Level};
+use crate::check::{Check, Finding, Severity};
 
 pub(in crate::check) fn look(postfix: &Postfix, config: &Config, opendkim: &Path) -> Vec<Finding> {
     let Some(submission) = &config.submission else { return Vec::new() };
@@ -21,7 +21,11 @@ pub(in crate::check) fn look(postfix: &Postfix, config: &Config, opendkim: &Path
             let Ok(client) = host.parse() else {
                 let advice = "make sure that its address is in mynetworks and in OpenDKIM's InternalHosts";
                 let found = format!("the gateway {host} is given by name, and was not checked for {service}");
-                checks.push(Check { name: "Postfix", subject: "mynetworks" }.is(Level::Note, found, advice));
+                checks.push(Check { name: "Postfix", subject: "mynetworks" }.is(
+                    Severity::Note,
+                    found,
+                    advice,
+                ));
                 continue;
             };
             checks.push(may_relay(postfix, service, client));
@@ -63,13 +67,13 @@ fn may_relay(postfix: &Postfix, service: &str, client: IpAddr) -> Finding {
         let advice =
             "make it listen on an address that only the gateways can reach, and set that in their `[relay]`";
         let found = format!("{service} listens on loopback, so the gateway at {client} cannot reach it");
-        return check.is(Level::Warning, found, advice);
+        return check.is(Severity::Warning, found, advice);
     }
     let advice = format!("add {client} to `-o mynetworks=` of {service}");
     match networks::contains(&list(postfix.value(service, "mynetworks")), client) {
         Some(true) => check.ok(format!("mynetworks of {service} includes the gateway at {client}")),
         Some(false) => check.is(
-            Level::Warning,
+            Severity::Warning,
             format!("mynetworks of {service} lacks the gateway at {client}"),
             &advice,
         ),
@@ -78,7 +82,7 @@ fn may_relay(postfix: &Postfix, service: &str, client: IpAddr) -> Finding {
                 "mynetworks of {service} has tables, names or exclusions, and was not checked for {client}"
             );
             check.is(
-                Level::Note,
+                Severity::Note,
                 found,
                 "run this command on that gateway's machine, where it can test Postfix directly",
             )
@@ -103,13 +107,13 @@ fn is_internal(opendkim: &Path, daemon_name: &str, client: IpAddr) -> Finding {
         }
         Some(false) => {
             let advice = format!("add {client} to InternalHosts in {file}, and restart OpenDKIM");
-            check.is(Level::Warning, format!("mail from the gateway at {client} leaves unsigned"), &advice)
+            check.is(Severity::Warning, format!("mail from the gateway at {client} leaves unsigned"), &advice)
         }
         None => {
             let advice = format!(
                 "make sure that InternalHosts includes {client}, or that gateway's mail leaves unsigned"
             );
-            check.is(Level::Note, format!("InternalHosts could not be determined from {file}"), &advice)
+            check.is(Severity::Note, format!("InternalHosts could not be determined from {file}"), &advice)
         }
     }
 }

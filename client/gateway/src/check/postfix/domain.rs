@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Postfix, leads_to, list};
-use crate::check::{Check, Finding, Level};
+use crate::check::{Check, Finding, Severity};
 
 /// A sample of the ids in return paths.
 const ID: &str = "0123456789abcdef0123456789abcdef";
@@ -26,7 +26,7 @@ pub(super) async fn look(
     ];
     let advice = "run this command as a user who can read Postfix's lookup tables";
     let unchecked =
-        |check: Check<'_>, error| check.is(Level::Note, format!("it was not checked: {error}"), advice);
+        |check: Check<'_>, error| check.is(Severity::Note, format!("it was not checked: {error}"), advice);
     results
         .into_iter()
         .map(|(check, result)| result.unwrap_or_else(|error| unchecked(check, error)))
@@ -76,7 +76,7 @@ impl Tables<'_> {
         if accepts_unknown {
             let found =
                 format!("any address at {domain} is accepted and bounced later, which causes backscatter");
-            return Ok(check.is(Level::Warning, found, advice));
+            return Ok(check.is(Severity::Warning, found, advice));
         }
         // The gateway's table has turned on recipient validation for all relay domains.
         let others = list(self.postfix.value("", "relay_domains"));
@@ -89,7 +89,7 @@ impl Tables<'_> {
         {
             let advice = format!("add a table of its recipients, or inline:{{ @{other}=OK }}");
             return Ok(check.is(
-                Level::Warning,
+                Severity::Warning,
                 format!("the table lists no recipient of the relay domain {other}"),
                 &advice,
             ));
@@ -114,7 +114,7 @@ impl Tables<'_> {
             if !is_aliased {
                 let advice = format!("add an alias from {role}@{domain} to a mailbox that somebody reads");
                 return Ok(check.is(
-                    Level::Warning,
+                    Severity::Warning,
                     format!("{role}@{domain} has no alias to a mailbox"),
                     &advice,
                 ));

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::Config;
-use crate::check::{Check, Finding, Level};
+use crate::check::{Check, Finding, Severity};
 
 /// The most that is read of all replies together.
 const MAX_REPLY_BYTES: u64 = 16 * 1024;
@@ -26,7 +26,7 @@ pub(in crate::check) async fn look(config: &Config, limit: Duration) -> Vec<Find
             Ok(Ok((client, None))) => check.ok(format!("{relay} accepts an envelope from {client}")),
             Ok(Ok((_, Some(reply)))) if reply.starts_with('4') => {
                 let advice = "see Postfix's log; usually a milter such as OpenDKIM is down";
-                check.is(Level::Warning, format!("{relay} defers mail: {reply}"), advice)
+                check.is(Severity::Warning, format!("{relay} defers mail: {reply}"), advice)
             }
             Ok(Ok((client, Some(reply)))) => {
                 let advice = format!("add {client} to `-o mynetworks=` of this port in master.cf");

@@ -1,9 +1,9 @@
 //! The chapters that `--all` adds to the main story.
 
+use fairpost::local_cluster::{self, Servers};
 use serde_json::Value;
 
 use super::exchange::Exchange;
-use super::nodes::{self, Nodes};
 use super::scene::{EVERYTHING, Scene, TRUST_FILE};
 use super::story::{STATUS, WORKING, poll, start_server};
 
@@ -13,7 +13,7 @@ pub(super) const SHORT_DEADLINES: &str = "--grace-ms 3000 --shortest-lifetime-s 
 /// Continues after the server `killed` has crashed. `notice` was delivered; `port` is free for a new server.
 pub(super) async fn tell(
     notice: &Exchange<'_>,
-    mut nodes: Nodes,
+    mut nodes: Servers,
     killed: &str,
     port: u16,
 ) -> anyhow::Result<()> {
@@ -82,7 +82,7 @@ async fn expire(scene: &Scene) -> anyhow::Result<()> {
     question.verify("expired", EVERYTHING).await
 }
 
-async fn replace(notice: &Exchange<'_>, nodes: &mut Nodes, killed: &str, port: u16) -> anyhow::Result<()> {
+async fn replace(notice: &Exchange<'_>, nodes: &mut Servers, killed: &str, port: u16) -> anyhow::Result<()> {
     let scene = notice.scene;
     scene.chapter(
         "The crashed server is replaced",
@@ -125,7 +125,7 @@ async fn gateway(scene: &Scene) -> anyhow::Result<()> {
         "With a provider's mail gateway, nobody types these commands: Anna sends an ordinary mail, Ben clicks a link, \
          and Anna receives a delivery certificate. `fairpost-gateway demo` lets you try that in a browser.",
     )?;
-    if nodes::sibling_program("fairpost-gateway").is_err() {
+    if local_cluster::sibling_program("fairpost-gateway").is_err() {
         return scene
             .say("Skipped: fairpost-gateway is not in this program's directory. `make build` builds it.");
     }

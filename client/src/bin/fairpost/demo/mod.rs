@@ -1,20 +1,19 @@
 //! `fairpost demo`: a guided tour on a temporary cluster.
 //!
 //! [`story`] is the main story and [`extras`] what `--all` adds. [`exchange`] has the steps of one mail, [`scene`] runs
-//! and prints commands, [`nodes`] owns the server processes, and [`mail`] is the sample mail.
+//! and prints commands, [`fairpost::local_cluster`] owns the server processes, and [`mail`] is the sample mail.
 //!
 //! # Guarantees
 //!
 //! - Without `--all`, the output has at most 90 lines of 120 columns (test `the_main_story_fits_on_two_screens`).
 //!   `tests/package.sh` runs `--all`.
 //! - No server outlives the demo, whether it finishes, fails, panics, or gets SIGINT, SIGTERM or SIGHUP: a signal
-//!   cancels the story's future, which drops [`nodes::Nodes`] (test `closing_the_terminal_stops_the_servers`). Under
+//!   cancels the story's future, which drops its `Servers` (test `closing_the_terminal_stops_the_servers`). Under
 //!   nohup, SIGHUP is ignored.
 
 mod exchange;
 mod extras;
 mod mail;
-mod nodes;
 mod scene;
 mod story;
 

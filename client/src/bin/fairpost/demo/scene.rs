@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, ensure};
+use fairpost::local_cluster::{clear_settings, sibling_program};
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::nodes::{clear_settings, sibling_program};
 use crate::show;
 
 /// The trust file, which every command finds through `FAIRPOST_CLUSTER`.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use fairpost::local_cluster::{self, Servers};
 use fairpost::trust;
 use mail_parser::MessageParser;
 use serde_json::Value;
@@ -10,7 +11,6 @@ use tokio::time::{Instant, sleep};
 
 use super::exchange::Exchange;
 use super::extras;
-use super::nodes::{self, Nodes};
 use super::scene::{EVERYTHING, LAST_LINE, NOTHING, Scene, TRUST_FILE, first};
 
 /// The exit codes of `fairpostctl status` for a working cluster: fine, or degraded (by a nearly full disk, say).
@@ -23,14 +23,15 @@ pub(super) async fn tell(scene: &Scene) -> anyhow::Result<()> {
         "Fairpost is a trusted third party for certified e-mail: Ben can read Anna's mail if and only if Anna can \
          prove that he accepted it. This demo runs real commands against a cluster on this machine.",
     )?;
-    let port = nodes::free_base_port()?;
+    // One more server joins in the last chapters.
+    let port = local_cluster::free_base_port(local_cluster::COUNT + 1)?;
     let mut nodes = Box::pin(create_cluster(scene, port)).await?;
     let notice = Box::pin(deliver(scene)).await?;
     Box::pin(prove(&notice)).await?;
     Box::pin(withdraw(scene)).await?;
     let killed = Box::pin(kill_leader(scene, &mut nodes)).await?;
     if scene.all {
-        Box::pin(extras::tell(&notice, nodes, &killed, port + nodes::COUNT + 1)).await?;
+        Box::pin(extras::tell(&notice, nodes, &killed, port + local_cluster::COUNT + 1)).await?;
         return scene.say("\nEvery step had the expected result. The servers have been stopped.");
     }
     drop(nodes);
@@ -40,7 +41,7 @@ pub(super) async fn tell(scene: &Scene) -> anyhow::Result<()> {
     )
 }
 
-async fn create_cluster(scene: &Scene, port: u16) -> anyhow::Result<Nodes> {
+async fn create_cluster(scene: &Scene, port: u16) -> anyhow::Result<Servers> {
     scene.chapter(
         "Four servers create a key that none of them knows",
         "Distributed key generation (DKG) gives each server one share of the cluster's signing key. A signature needs \
@@ -49,8 +50,8 @@ async fn create_cluster(scene: &Scene, port: u16) -> anyhow::Result<Nodes> {
     let rules = if scene.all { extras::SHORT_DEADLINES } else { "" };
     let init = format!("fairpostctl init --dir cluster --nodes 4 --base-port {port} {rules}");
     scene.run(0, NOTHING, init.trim_end()).await?;
-    let mut nodes = Nodes::default();
-    for number in 1..=nodes::COUNT {
+    let mut nodes = Servers::default();
+    for number in 1..=local_cluster::COUNT {
         start_server(scene, &mut nodes, &format!("n{number}"))?;
     }
     scene.run(0, first(1), "fairpostctl key ceremony --dir cluster").await?;
@@ -59,8 +60,9 @@ async fn create_cluster(scene: &Scene, port: u16) -> anyhow::Result<Nodes> {
     Ok(nodes)
 }
 
-pub(super) fn start_server(scene: &Scene, nodes: &mut Nodes, name: &str) -> anyhow::Result<()> {
-    let id = nodes.start(&scene.path("cluster"), name)?;
+pub(super) fn start_server(scene: &Scene, nodes: &mut Servers, name: &str) -> anyhow::Result<()> {
+    let cluster = scene.path("cluster");
+    let id = nodes.start(&cluster, name, &cluster)?;
     scene.echo(&format!("fairpostd run --config cluster/{name}/fairpostd.toml &    # pid {id}"))
 }
 
@@ -123,7 +125,7 @@ async fn withdraw(scene: &Scene) -> anyhow::Result<()> {
 }
 
 /// Returns the name of the server that was killed.
-async fn kill_leader(scene: &Scene, nodes: &mut Nodes) -> anyhow::Result<String> {
+async fn kill_leader(scene: &Scene, nodes: &mut Servers) -> anyhow::Result<String> {
     let has_leader = |status: &Value| Some(status.get("leader")?.as_str()?.to_owned());
     let leader = poll(scene, WORKING, STATUS, "a leader", has_leader).await?;
     scene.chapter(

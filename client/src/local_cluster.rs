@@ -1,4 +1,4 @@
-//! The demo's server processes, which are killed when [`Nodes`] is dropped.
+//! Runs servers on this machine, for the demos of `fairpost` and `fairpost-gateway`. Not part of the SDK.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -17,7 +17,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The initial number of servers.
-pub(super) const COUNT: u16 = 4;
+pub const COUNT: u16 = 4;
 /// The offset from a server's port to its metrics port, as `fairpostctl init` assigns them.
 const METRICS: u16 = 100;
 /// How long the servers may take to start.
@@ -25,20 +25,20 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// The interval between connection attempts: nothing signals that a server has started listening.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// The running servers.
+/// The running servers. They are killed when this is dropped.
 #[derive(Default)]
-pub(super) struct Nodes(Vec<Node>);
+pub struct Servers(Vec<Server>);
 
-struct Node {
+struct Server {
     name: String,
     process: Child,
     log: PathBuf,
 }
 
-impl Nodes {
-    /// Starts the server `name` of the cluster in `directory`. Returns its process id.
-    pub(super) fn start(&mut self, directory: &Path, name: &str) -> anyhow::Result<u32> {
-        let (program, log) = (sibling_program("fairpostd")?, directory.join(format!("{name}.log")));
+impl Servers {
+    /// Starts the server `name` of the cluster in `directory`, with its log in `logs`. Returns its process id.
+    pub fn start(&mut self, directory: &Path, name: &str, logs: &Path) -> anyhow::Result<u32> {
+        let (program, log) = (sibling_program("fairpostd")?, logs.join(format!("{name}.log")));
         let stderr = File::create(&log).with_context(|| log.display().to_string())?;
         let mut command = Command::new(&program);
         command.args(["run", "--config"]).arg(directory.join(name).join("fairpostd.toml"));
@@ -46,12 +46,12 @@ impl Nodes {
         clear_settings(&mut command);
         let process = command.spawn().with_context(|| program.display().to_string())?;
         let id = process.id();
-        self.0.push(Node { name: name.to_owned(), process, log });
+        self.0.push(Server { name: name.to_owned(), process, log });
         Ok(id)
     }
 
     /// Waits until every server reports that it is ready.
-    pub(super) async fn ready(&mut self, trust: &Trust) -> anyhow::Result<()> {
+    pub async fn ready(&mut self, trust: &Trust) -> anyhow::Result<()> {
         for (node, member) in self.0.iter_mut().zip(trust.view().members()) {
             match timeout(START_TIMEOUT, node.ready(member)).await {
                 Ok(ready) => ready?,
@@ -66,12 +66,12 @@ impl Nodes {
     }
 
     /// The names of the running servers.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         self.0.iter().map(|node| node.name.clone()).collect()
     }
 
     /// Sends SIGKILL to the server `name` and waits for it to exit. Returns its process id.
-    pub(super) fn kill(&mut self, name: &str) -> anyhow::Result<u32> {
+    pub fn kill(&mut self, name: &str) -> anyhow::Result<u32> {
         let index = self.0.iter().position(|node| node.name == name);
         let mut node = self.0.remove(index.with_context(|| format!("there is no server {name} to kill"))?);
         let id = node.process.id();
@@ -80,13 +80,13 @@ impl Nodes {
     }
 }
 
-impl Drop for Nodes {
+impl Drop for Servers {
     fn drop(&mut self) {
-        self.0.iter_mut().for_each(Node::kill);
+        self.0.iter_mut().for_each(Server::kill);
     }
 }
 
-impl Node {
+impl Server {
     /// Waits until its gRPC health service reports `SERVING`.
     async fn ready(&mut self, member: &Member) -> anyhow::Result<()> {
         let target: Target = member.address.parse()?;
@@ -131,7 +131,7 @@ impl Node {
 }
 
 /// A program in the same directory as this one.
-pub(super) fn sibling_program(name: &str) -> anyhow::Result<PathBuf> {
+pub fn sibling_program(name: &str) -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe()?;
     let path = own.with_file_name(name);
     ensure!(path.is_file(), "{} is missing; build it with: cargo build --workspace --bins", path.display());
@@ -139,7 +139,7 @@ pub(super) fn sibling_program(name: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Removes the user's `FAIRPOST*` variables, which could point a command at another cluster.
-pub(super) fn clear_settings(command: &mut Command) {
+pub fn clear_settings(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("FAIRPOST") {
             command.env_remove(name);
@@ -147,14 +147,14 @@ pub(super) fn clear_settings(command: &mut Command) {
     }
 }
 
-/// A base port for which all the servers' ports are free. They are below 32768, outside the ephemeral range.
-pub(super) fn free_base_port() -> anyhow::Result<u16> {
+/// A base port for which the ports of this many servers are free. They are below 32768, outside the ephemeral range.
+pub fn free_base_port(servers: u16) -> anyhow::Result<u16> {
     for _ in 0..100 {
         let base = rand::thread_rng().gen_range(20_000..32_000);
-        let mut ports = (1..=COUNT + 1).flat_map(|number| [base + number, base + METRICS + number]);
+        let mut ports = (1..=servers).flat_map(|number| [base + number, base + METRICS + number]);
         if ports.all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
             return Ok(base);
         }
     }
-    bail!("cannot find {} free ports between 20000 and 32100", 2 * (COUNT + 1))
+    bail!("cannot find {} free ports between 20000 and 32100", 2 * servers)
 }
