@@ -23,7 +23,7 @@ use std::io::{self, Read, Seek as _, Write};
 
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::sealed::Salt;
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 use ring::digest::{Context, SHA256};
 
 use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
@@ -82,7 +82,7 @@ pub(crate) fn write_header(
 /// # Errors
 ///
 /// Any [`Error`] but [`Error::Certificate`].
-pub fn check(terms: &Terms, mut opening: impl Read, out: impl Write) -> Result<u64, Error> {
+pub fn check(terms: &ExchangeTerms, mut opening: impl Read, out: impl Write) -> Result<u64, Error> {
     let mut header = Vec::new();
     opening.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut header)?;
     let fields = header.strip_prefix(MAGIC).ok_or(Error::NotAnOpening)?;

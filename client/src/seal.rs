@@ -13,8 +13,8 @@ use std::io::{self, Read, Seek, Write};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp};
-use fairpost_proto::sealed::{self, Access, Salt, Sealing};
-use fairpost_proto::terms::{self, Address, Fields, Recipient, Sender, Terms};
+use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
+use fairpost_proto::terms::{self, Address, ExchangeTerms, Fields, Recipient, Sender};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::{cbor, letter};
 use rand::RngCore as _;
@@ -93,7 +93,7 @@ pub enum To<'t> {
 #[derive(Clone, Debug)]
 pub struct Sealed {
     /// The terms.
-    pub terms: Terms,
+    pub terms: ExchangeTerms,
     /// The exchange that they make.
     pub exchange: ExchangeId,
     /// The sender's NRO, which is in the sealed mail, too.
@@ -178,7 +178,7 @@ fn resolve(
     trust: &Trust,
     protocol: Protocol,
     now: Timestamp,
-) -> Result<(Recipient, Access), Error> {
+) -> Result<(Recipient, DecryptionPolicy), Error> {
     let (address, key) = match to {
         To::Card(card) => {
             card.check(trust, now)?;
@@ -188,9 +188,9 @@ fn resolve(
         To::Key(address, key) => (address, Some(key)),
     };
     let access = match (protocol, to) {
-        (Protocol::Cmp1, _) => Access::Cmp1,
+        (Protocol::Cmp1, _) => DecryptionPolicy::Cmp1,
         (Protocol::Cmp2, To::Card(card)) => {
-            Access::Cmp2 { recipient: card.sealing_key(), sender: sender.sealing_key().public() }
+            DecryptionPolicy::Cmp2 { recipient: card.sealing_key(), sender: sender.sealing_key().public() }
         }
         (Protocol::Cmp2, _) => {
             // Released programs match all variants of the error, so it can't have one more.
@@ -227,7 +227,7 @@ fn seal_for(
     let mut nonce = [0; 16];
     OsRng.fill_bytes(&mut nonce);
     let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
-    let terms = Terms::new(Fields {
+    let terms = ExchangeTerms::new(Fields {
         protocol,
         cluster: trust.cluster(),
         nonce,
@@ -239,7 +239,7 @@ fn seal_for(
     })?;
 
     let exchange = terms.exchange();
-    let sealing = Sealing { cluster: trust.cluster(), key: trust.public_key(), exchange, access };
+    let sealing = SealParameters { cluster: trust.cluster(), key: trust.public_key(), exchange, access };
     let mut body = Spool::new()?;
     let made = sealed::seal(&sealing, &salt, mail, io::BufWriter::new(&mut body))?;
     if made.content != content {

@@ -30,10 +30,10 @@ use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::letter;
-use fairpost_proto::lock::Locked;
+use fairpost_proto::lock::LockedKey;
 use fairpost_proto::request::WINDOW;
 use fairpost_proto::sealed::{self, SealingKey};
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 use fairpost_proto::threshold::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
@@ -202,7 +202,7 @@ impl SealedMail {
     }
 
     /// The lock: in CMP2 out of the copy that `key` opens.
-    pub fn lock_for(&self, key: &SealingKey) -> Result<Locked, sealed::Error> {
+    pub fn lock_for(&self, key: &SealingKey) -> Result<LockedKey, sealed::Error> {
         match &self.lock {
             Some(lock) => lock.stanza.lock_for(key),
             None => Err(io::Error::other(CUT).into()),
@@ -215,7 +215,7 @@ impl SealedMail {
     }
 
     /// The terms.
-    pub fn terms(&self) -> &Terms {
+    pub fn terms(&self) -> &ExchangeTerms {
         &self.nro.payload().terms
     }
 
@@ -240,7 +240,7 @@ impl SealedMail {
 
     /// Opens it with a token that was verified. What was written to `out` counts only if this returns `Ok`: the mail's
     /// length.
-    pub fn unlock(&mut self, lock: &Locked, token: &Token, out: impl Write) -> Result<u64, sealed::Error> {
+    pub fn unlock(&mut self, lock: &LockedKey, token: &Token, out: impl Write) -> Result<u64, sealed::Error> {
         let content = self.nro.payload().terms.content;
         let body = self.part_from(self.body)?;
         Ok(sealed::open(body, lock, token, content, out)?.bytes)

@@ -17,7 +17,7 @@ use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::round::{Acknowledgement, Statement};
-use fairpost_proto::terms::{Address, Fields, Recipient, Sender, Terms};
+use fairpost_proto::terms::{Address, ExchangeTerms, Fields, Recipient, Sender};
 use fairpost_proto::threshold::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
@@ -242,7 +242,7 @@ impl World {
     }
 
     pub(crate) fn nro(&self, number: u8) -> Signed<Nro> {
-        let terms = Terms::new(Fields {
+        let terms = ExchangeTerms::new(Fields {
             protocol: Protocol::Cmp2,
             cluster: self.view.cluster(),
             nonce: [number; 16],

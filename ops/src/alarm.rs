@@ -183,7 +183,7 @@ pub fn counts<T>(view: &View, said: &[MemberResponse<T>]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_node::telemetry::assess::Probe;
+    use fairpost_node::telemetry::assess::StatusQuery;
 
     use super::*;
     use crate::blame::tests::trust;
@@ -194,9 +194,9 @@ mod tests {
         let view = trust.view();
         let down = |number| {
             let outcome = Err("refused".to_owned());
-            Probe { name: format!("n{number}"), address: "there".into(), outcome }
+            StatusQuery { name: format!("n{number}"), address: "there".into(), outcome }
         };
-        let probes: Vec<Probe> = (1..=4).map(down).collect();
+        let probes: Vec<StatusQuery> = (1..=4).map(down).collect();
         let report = Report::new(view, &probes, Timestamp::from_seconds(1).unwrap());
         let wanted = |member: Option<&str>, words: &[&str]| {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();

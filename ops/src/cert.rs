@@ -22,7 +22,7 @@ use crate::cluster::admin;
 use crate::operator::{self, Operator};
 use crate::settings;
 use crate::share::at_home;
-use crate::status::{Probe, explain};
+use crate::status::{StatusQuery, explain};
 
 pub use show::{ShowError, ask, of_node};
 
@@ -86,7 +86,7 @@ impl Certificate {
 
 impl Report {
     /// What ends when; `soon` is how much time is too little.
-    pub fn new(view: &View, probes: &[Probe], now: Timestamp, soon: Duration) -> Self {
+    pub fn new(view: &View, probes: &[StatusQuery], now: Timestamp, soon: Duration) -> Self {
         let certificate = |kind, of: String, end: Timestamp| {
             let distance = i64::try_from(end.seconds().abs_diff(now.seconds())).unwrap_or(i64::MAX);
             let left_seconds = if end >= now { distance } else { -distance };
@@ -161,8 +161,10 @@ pub struct RenewedCertificate {
 pub async fn renew(config: &Path, now: Timestamp, patience: Duration) -> Result<RenewedCertificate, Error> {
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
     // They all show the same file.
-    let servers =
-        crate::local_epochs::serving(config)?.iter().map(|path| load(path)).collect::<Result<Vec<_>, _>>()?;
+    let servers = crate::local_servers::serving(config)?
+        .iter()
+        .map(|path| load(path))
+        .collect::<Result<Vec<_>, _>>()?;
     let config = load(config)?;
     let trust = settings::own_trust(&config)?;
     let (member, identity) = settings::identify(&config, trust.view().members(), &config.trust)?;

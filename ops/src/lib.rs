@@ -5,7 +5,6 @@
 //! - [`backup`](mod@backup): saves, verifies and restores backups.
 //! - [`bench`](mod@bench): benchmarks a cluster.
 //! - [`blame`]: accusations of Byzantine behaviour, and refusals to sign.
-//! - [`bundle`]: the redacted support bundle.
 //! - [`ceremony`]: drives distributed key generation.
 //! - [`cert`]: certificate expiry and renewal.
 //! - [`change`]: reconfiguration of members, parameters or key shares.
@@ -14,17 +13,18 @@
 //! - [`evidence`]: exports and verifies an evidence log.
 //! - [`exchange`]: inspects stored exchanges.
 //! - [`init`]: creates a whole cluster on one machine.
-//! - [`local_epochs`]: finds a member's servers of several epochs on one machine.
+//! - [`local_servers`]: finds a member's servers of several epochs on one machine.
 //! - [`member`]: leadership transfer and draining.
 //! - [`node`]: creates one server's keys, configuration and card.
 //! - [`operator`]: operator keys and authenticated connections.
+//! - [`preflight`]: checks whether a server would start.
 //! - [`proposal`]: the members and parameters of a new cluster, with their approvals.
 //! - [`retire`](mod@retire): retires an epoch manually.
 //! - [`revocation`]: revokes user certificates.
 //! - [`settings`]: each configuration value and its source.
 //! - [`share`]: encrypts, locks and unlocks a key share.
-//! - [`startup`]: checks whether a server would start.
 //! - [`status`]: the status of every member, and the cluster's health.
+//! - [`support_bundle`]: the redacted support bundle.
 //! - [`upgrade`]: rolling upgrades and the feature level.
 //!
 //! The binary has one file per subcommand in `commands`. Each only parses arguments, calls this library and prints.
@@ -34,7 +34,6 @@ pub mod audit;
 pub mod backup;
 pub mod bench;
 pub mod blame;
-pub mod bundle;
 pub mod ceremony;
 pub mod cert;
 pub mod change;
@@ -43,17 +42,18 @@ pub mod doctor;
 pub mod evidence;
 pub mod exchange;
 pub mod init;
-pub mod local_epochs;
+pub mod local_servers;
 mod log_filter;
 pub mod member;
 pub mod node;
 pub mod operator;
+pub mod preflight;
 pub mod proposal;
 pub mod retire;
 pub mod revocation;
 pub mod settings;
 pub mod share;
-pub mod startup;
 pub mod status;
+pub mod support_bundle;
 mod table;
 pub mod upgrade;

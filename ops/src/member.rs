@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};
-use crate::status::{self, Node, Report, explain};
+use crate::status::{self, MemberStatus, Report, explain};
 use crate::table;
 
 /// How long a leader that stepped down leaves the lead to others.
@@ -173,7 +173,7 @@ pub async fn step_down(
     if let Some(name) = to.filter(|to| *to == before) {
         return Err(Error::Leads { name: name.to_owned() });
     }
-    let status::Members { running, members, majority, .. } = report.quorum;
+    let status::QuorumStatus { running, members, majority, .. } = report.quorum;
     if running < majority {
         return Err(Error::Minority { running, members, majority });
     }
@@ -261,7 +261,7 @@ async fn can_spare(cluster: &Cluster, name: &str) -> Result<(), Error> {
 }
 
 /// How many others a verdict can count on. One that is drained still signs, and may be stopped at any time.
-fn left_without(name: &str, nodes: &[Node]) -> usize {
+fn left_without(name: &str, nodes: &[MemberStatus]) -> usize {
     nodes.iter().filter(|node| node.name != name && node.ready && node.can_sign()).count()
 }
 
@@ -369,22 +369,22 @@ impl MemberList {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::Share;
+    use crate::status::KeyShareStatus;
 
     #[test]
     fn who_is_drained_already_is_not_counted_on() {
-        let node = |number: usize, ready: bool| Node {
+        let node = |number: usize, ready: bool| MemberStatus {
             name: format!("n{number}"),
             ready,
             role: Some("follower".into()),
-            share: Some(Share::Working),
-            ..Node::default()
+            share: Some(KeyShareStatus::Working),
+            ..MemberStatus::default()
         };
-        let mut nodes: Vec<Node> = (1..=4).map(|number| node(number, true)).collect();
+        let mut nodes: Vec<MemberStatus> = (1..=4).map(|number| node(number, true)).collect();
         assert_eq!(left_without("n2", &nodes), 3);
         nodes[1] = node(2, false);
         assert_eq!((left_without("n2", &nodes), left_without("n3", &nodes)), (3, 2));
-        nodes[3].share = Some(Share::Closed);
+        nodes[3].share = Some(KeyShareStatus::Closed);
         assert_eq!(left_without("n2", &nodes), 2);
     }
 }

@@ -181,7 +181,7 @@ impl PreviousEpoch {
         match joins {
             JoinMode::New(trust) => Ok(Self { trust: fairpost::trust::load(trust)?, member: None }),
             JoinMode::Stays(config) => {
-                let newest = crate::local_epochs::newest(config).unwrap_or_else(|_| config.clone());
+                let newest = crate::local_servers::newest(config).unwrap_or_else(|_| config.clone());
                 let config = Config::load_from_outside(&newest)?;
                 let share = std::path::absolute(&config.share)
                     .map_err(|source| Error::Io { path: config.share.clone(), source })?;

@@ -9,7 +9,7 @@ use fairpost_proto::ids::Timestamp;
 
 use crate::backup::{self, RestoreSummary};
 use crate::evidence::Progress;
-use crate::local_epochs::{self, LifecycleStage};
+use crate::local_servers::{self, LifecycleStage};
 use crate::settings;
 
 /// Why the epoch does not retire.
@@ -67,7 +67,7 @@ pub fn retire(
 ) -> Result<Option<RestoreSummary>, Error> {
     let (mut old, mut next, mut has_later) = (None, None, false);
     for server in
-        local_epochs::all(plan.config).into_iter().filter(|server| server.stage != LifecycleStage::Joining)
+        local_servers::all(plan.config).into_iter().filter(|server| server.stage != LifecycleStage::Joining)
     {
         let config = Config::load_from_outside(&server.path).map_err(settings::Error::from)?;
         let (trust, files) = (settings::own_trust(&config)?, Files::new(&config.data));

@@ -29,7 +29,7 @@ use crate::chain::{self, Chain};
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use crate::level::Level;
-use crate::terms::{self, Address, Terms};
+use crate::terms::{self, Address, ExchangeTerms};
 use crate::view::View;
 
 /// Why evidence does not count.
@@ -172,7 +172,7 @@ impl core::fmt::Display for Kind {
 #[derive(Clone, Debug)]
 pub struct Nro {
     /// Under which terms.
-    pub terms: Terms,
+    pub terms: ExchangeTerms,
     /// SHA-256 of the sealed mail's body, the age file.
     pub sealed: Digest,
 }
@@ -185,7 +185,7 @@ impl Payload for Nro {
 
     fn read(map: &mut Map, reader: &mut Reader<'_>) -> Result<Self, cose::Error> {
         map.key(reader, 1)?;
-        let terms = Terms::parse(reader.bytes()?).map_err(|error| match error {
+        let terms = ExchangeTerms::parse(reader.bytes()?).map_err(|error| match error {
             terms::Error::Cbor(error) => error.into(),
             other => cose::Error::Payload(other.to_string()),
         })?;
@@ -277,7 +277,7 @@ pub struct Checked {
 
 impl Checked {
     /// The terms of the exchange.
-    pub const fn terms(&self) -> &Terms {
+    pub const fn terms(&self) -> &ExchangeTerms {
         &self.nro.payload().terms
     }
 }

@@ -23,20 +23,20 @@
 //!            between 0 and the group's order
 //! ```
 //!
-//! A [`Locked`] is U || V || W. In H2, g is written as twelve base-field elements of 48 bytes, big-endian, the highest
-//! coefficient first at every level of the tower (Fp12 over Fp6 over Fp2 over Fp).
+//! A [`LockedKey`] is U || V || W. In H2, g is written as twelve base-field elements of 48 bytes, big-endian, the
+//! highest coefficient first at every level of the tower (Fp12 over Fp6 over Fp2 over Fp).
 //!
 //! To open it with a token T: sigma = V xor H2(e(U, T)), file key = W xor H4(sigma), and then U must equal rP.
 //!
 //! # Relies on
 //!
-//! The caller of [`Locked::unlock`] has verified the token ([`PublicKey::verify`]): only then does a failure say that
-//! the lock is bad.
+//! The caller of [`LockedKey::unlock`] has verified the token ([`PublicKey::verify`]): only then does a failure say
+//! that the lock is bad.
 //!
 //! # Guarantees
 //!
-//! - What opens is what was locked: any change to the 80 bytes, or another token, is refused ([`Locked::unlock`] checks
-//!   U = rP; test `no_changed_byte_opens`).
+//! - What opens is what was locked: any change to the 80 bytes, or another token, is refused ([`LockedKey::unlock`]
+//!   checks U = rP; test `no_changed_byte_opens`).
 //! - It is the published construction (test `a_lock_made_by_tlock_opens`).
 
 use core::fmt;
@@ -50,8 +50,9 @@ use zeroize::Zeroizing;
 use crate::ids::Digest;
 use crate::threshold::{self, Message, PublicKey, SUITE, Token, parse_g1};
 
-/// The preferred name of [`Locked`].
-pub type LockedKey = Locked;
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use LockedKey as Locked;
 
 /// The length of a file key, and of V and W.
 const KEY: usize = 16;
@@ -83,13 +84,13 @@ pub enum Error {
 
 /// A file key, locked: U || V || W.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Locked {
+pub struct LockedKey {
     u: G1Affine,
     v: [u8; KEY],
     w: [u8; KEY],
 }
 
-impl Locked {
+impl LockedKey {
     /// Its length in bytes.
     pub const SIZE: usize = 48 + 2 * KEY;
 
@@ -138,7 +139,7 @@ impl Locked {
     }
 }
 
-impl fmt::Debug for Locked {
+impl fmt::Debug for LockedKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Locked({})", hex::encode(self.to_bytes()))
     }
@@ -150,7 +151,7 @@ pub fn lock<R: RngCore + CryptoRng>(
     message: &Message,
     file_key: &[u8; KEY],
     rng: &mut R,
-) -> Locked {
+) -> LockedKey {
     loop {
         let mut sigma = Zeroizing::new([0; KEY]);
         rng.fill_bytes(&mut *sigma);
@@ -162,14 +163,14 @@ pub fn lock<R: RngCore + CryptoRng>(
 }
 
 /// [`lock`] with a given sigma, to raw bytes; none if this sigma has no r.
-fn lock_with(key: &PublicKey, message: &[u8], file_key: &[u8; KEY], sigma: &[u8; KEY]) -> Option<Locked> {
+fn lock_with(key: &PublicKey, message: &[u8], file_key: &[u8; KEY], sigma: &[u8; KEY]) -> Option<LockedKey> {
     let r = h3(sigma, file_key)?;
     let mut u = G1Affine::default();
     *u.as_mut() = r.sk_to_pk().into();
     // rQ is what r would sign, and e(PK, rQ) = e(rPK, Q).
     let mut masked = G2Affine::default();
     *masked.as_mut() = r.sign(message, SUITE, &[]).into();
-    Some(Locked { u, v: *xor(sigma, &h2(key.point(), &masked)), w: *xor(file_key, &h4(sigma)) })
+    Some(LockedKey { u, v: *xor(sigma, &h2(key.point(), &masked)), w: *xor(file_key, &h4(sigma)) })
 }
 
 /// H2 of the pairing of the two points.

@@ -4,7 +4,7 @@
 //!
 //! Each server that is shown an NRO signs the NRO's digest and the time by its own clock: a [`Posting`]. That decides
 //! nothing, and no server keeps it. A [`PostingProof`] has the postings of `q` members of one view. Of the `f + 1`
-//! earliest at least one is honest, so the mail existed at the latest of these times ([`Posted::time`]).
+//! earliest at least one is honest, so the mail existed at the latest of these times ([`VerifiedPosting::time`]).
 //!
 //! # Relies on
 //!
@@ -12,8 +12,8 @@
 //!
 //! # Guarantees
 //!
-//! [`Posted`] exists only for a valid NRO, and that a quorum was shown (vectors `posting.json` break each condition in
-//! turn).
+//! [`VerifiedPosting`] exists only for a valid NRO, and that a quorum was shown (vectors `posting.json` break each
+//! condition in turn).
 
 use std::io::{Read, Seek};
 
@@ -22,14 +22,15 @@ use crate::cose::{self, Payload, Signed};
 use crate::evidence;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
 use crate::quorum::Quorum;
-use crate::terms::{self, Terms};
+use crate::terms::{self, ExchangeTerms};
 use crate::trust::{self, Trust};
 use crate::verify;
 use crate::view::View;
 use crate::vote;
 
-/// The preferred name of [`Posted`].
-pub type VerifiedPosting = Posted;
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use VerifiedPosting as Posted;
 
 /// Key 0 of the file.
 const TAG: &str = "fairpost/posted/v1";
@@ -176,13 +177,13 @@ pub struct PostingProof {
 /// What is proved.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Posted {
+pub struct VerifiedPosting {
     /// The cluster.
     pub cluster: ClusterId,
     /// The epoch of the view whose members signed.
     pub epoch: u32,
     /// What the sender signed.
-    pub terms: Terms,
+    pub terms: ExchangeTerms,
     /// The exchange that it makes.
     pub exchange: ExchangeId,
     /// The mail was posted by then, or before.
@@ -252,7 +253,7 @@ impl PostingProof {
     /// # Errors
     ///
     /// If that is nothing.
-    pub fn verify(&self, trusted: &Trust) -> Result<Posted, Error> {
+    pub fn verify(&self, trusted: &Trust) -> Result<VerifiedPosting, Error> {
         let (expected, found) = (trusted.cluster(), self.trust.cluster());
         if expected != found {
             return Err(Error::Cluster { expected, found });
@@ -276,7 +277,7 @@ impl PostingProof {
         let time = times.get(quorum.f()).copied().unwrap_or(Timestamp::MAX);
         let terms = evidence::check_nro(view, &self.nro, time)?.payload().terms.clone();
         let (cluster, epoch, exchange) = (view.cluster(), view.epoch(), terms.exchange());
-        Ok(Posted { cluster, epoch, terms, exchange, time, witnesses })
+        Ok(VerifiedPosting { cluster, epoch, terms, exchange, time, witnesses })
     }
 
     /// That the sealed mail in `container` is the one that was posted.

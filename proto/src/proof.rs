@@ -10,7 +10,7 @@
 
 use crate::cbor::{self, Reader, Writer};
 use crate::ids::ClusterId;
-use crate::lock::{self, Locked};
+use crate::lock::{self, LockedKey};
 use crate::threshold::{self, Token};
 use crate::trust::{self, Trust};
 use crate::vote::{self, Certificate};
@@ -78,7 +78,7 @@ pub struct Proof {
     /// The cluster's token.
     pub token: Token,
     /// CMP2: the lock out of a party's own copy.
-    pub disclosure: Option<Locked>,
+    pub disclosure: Option<LockedKey>,
 }
 
 impl Proof {
@@ -89,7 +89,7 @@ impl Proof {
         writer.uint(1).bytes(&self.trust.to_bytes()).uint(2).bytes(&self.nro);
         writer.uint(3).bytes_or_null(self.evidence.as_deref());
         writer.uint(4).bytes(&self.certificate.to_bytes()).uint(5).bytes(&self.token.to_bytes());
-        let disclosure = self.disclosure.as_ref().map(Locked::to_bytes);
+        let disclosure = self.disclosure.as_ref().map(LockedKey::to_bytes);
         writer.uint(6).bytes_or_null(disclosure.as_ref().map(|bytes| bytes.as_slice()));
         writer.finish()
     }
@@ -131,7 +131,7 @@ impl Proof {
         map.key(&mut reader, 5)?;
         let token = Token::parse(reader.bytes()?)?;
         map.key(&mut reader, 6)?;
-        let disclosure = reader.bytes_or_null()?.map(Locked::parse).transpose()?;
+        let disclosure = reader.bytes_or_null()?.map(LockedKey::parse).transpose()?;
         map.finish(&reader)?;
         reader.finish()?;
         Ok(Self { claim, trust, nro, evidence, certificate, token, disclosure })

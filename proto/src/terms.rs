@@ -2,10 +2,11 @@
 //!
 //! # Guarantees
 //!
-//! A [`Terms`] that exists is well-formed: addresses are valid, the deadline lies after the creation, the key ids are
-//! there where the protocol wants them ([`Terms::new`], [`Terms::parse`]; vectors `terms.json`). A change of any value
-//! makes another exchange ([`Terms::exchange`]; test `any_change_of_the_terms_makes_another_exchange`). Whether the
-//! lifetime suits a cluster is a question to its view: [`crate::evidence`].
+//! An [`ExchangeTerms`] that exists is well-formed: addresses are valid, the deadline lies after the creation, the key
+//! ids are there where the protocol wants them ([`ExchangeTerms::new`], [`ExchangeTerms::parse`]; vectors
+//! `terms.json`). A change of any value makes another exchange ([`ExchangeTerms::exchange`]; test
+//! `any_change_of_the_terms_makes_another_exchange`). Whether the lifetime suits a cluster is a question to its view:
+//! [`crate::evidence`].
 
 use core::fmt;
 
@@ -116,14 +117,18 @@ pub struct Recipient {
     pub key: Option<KeyId>,
 }
 
+// The released name, which programs may use.
+#[doc(hidden)]
+pub use ExchangeTerms as Terms;
+
 /// The terms of one exchange, with the bytes that they were read from.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Terms {
+pub struct ExchangeTerms {
     fields: Fields,
     bytes: Vec<u8>,
 }
 
-/// The values of [`Terms`], not yet known to fit together.
+/// The values of [`ExchangeTerms`], not yet known to fit together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fields {
     /// CMP1 or CMP2.
@@ -144,7 +149,7 @@ pub struct Fields {
     pub expires: Timestamp,
 }
 
-impl Terms {
+impl ExchangeTerms {
     /// The terms with these values, if they fit together. Times are cut to whole seconds.
     pub fn new(fields: Fields) -> Result<Self, Error> {
         let bytes = encode(&fields);
@@ -176,7 +181,7 @@ impl Terms {
     }
 }
 
-impl core::ops::Deref for Terms {
+impl core::ops::Deref for ExchangeTerms {
     type Target = Fields;
 
     fn deref(&self) -> &Fields {
@@ -184,7 +189,7 @@ impl core::ops::Deref for Terms {
     }
 }
 
-impl fmt::Debug for Terms {
+impl fmt::Debug for ExchangeTerms {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.fields.fmt(f)
     }

@@ -30,10 +30,10 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use crate::evidence::{self, Checked};
 use crate::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
 use crate::leaf::Leaf;
-use crate::lock::Locked;
+use crate::lock::LockedKey;
 use crate::proof::{Claim, Proof};
-use crate::sealed::{self, Garbage};
-use crate::terms::Terms;
+use crate::sealed::{self, MalformedContent};
+use crate::terms::ExchangeTerms;
 use crate::threshold::{self, Message, PublicKey, Token};
 use crate::trust::Trust;
 use crate::view::View;
@@ -144,7 +144,7 @@ pub enum Error {
     Sealed(#[from] sealed::Error),
     /// Step 6: the mail does not open to what the sender signed. Against the sender, that is a proof of fraud.
     #[error("opening: {0}; the sender locked something other than what it signed")]
-    Garbage(Garbage),
+    Garbage(MalformedContent),
     /// Step 6: fraud is claimed, and the mail opens to what the sender signed.
     #[error("opening: fraud is claimed, but the mail opens to content {found}, as the terms say")]
     NoFraud {
@@ -169,7 +169,7 @@ pub enum Opening {
     /// No mail was shown, or it can't be opened: it was not released, or the proof does not disclose its lock.
     NotShown,
     /// The sealed mail does not open to what the terms commit to: the claim of fraud is true.
-    Fraud(Garbage),
+    Fraud(MalformedContent),
 }
 
 /// What a proof proves.
@@ -180,7 +180,7 @@ pub struct Report {
     /// The exchange.
     pub exchange: ExchangeId,
     /// Its terms.
-    pub terms: Terms,
+    pub terms: ExchangeTerms,
     /// Its verdict.
     pub verdict: Verdict,
     /// When it was recorded.
@@ -260,9 +260,9 @@ pub fn verify_with_mail<R: Read + Seek, W: Write>(
 /// with what the terms commit to. In CMP2 `lock` is the one out of a party's own copy. Gives the mail's length.
 pub fn open<R: Read + Seek, W: Write>(
     mut container: R,
-    terms: &Terms,
+    terms: &ExchangeTerms,
     sealed_digest: Digest,
-    lock: Option<&Locked>,
+    lock: Option<&LockedKey>,
     token: &Token,
     out: W,
 ) -> Result<u64, Error> {
@@ -275,7 +275,7 @@ pub fn open<R: Read + Seek, W: Write>(
             let expected = stanza.lock_digest();
             match lock {
                 Some(lock) if lock.digest() == expected => lock.clone(),
-                other => return Err(Error::Disclosure { expected, found: other.map(Locked::digest) }),
+                other => return Err(Error::Disclosure { expected, found: other.map(LockedKey::digest) }),
             }
         }
     };

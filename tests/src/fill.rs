@@ -29,7 +29,7 @@ use fairpost_proto::entry::{self, Command, Entry, Head, PartyCommand};
 use fairpost_proto::evidence::{Answer, Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
-use fairpost_proto::terms::{Address, Fields, Recipient, Sender, Terms};
+use fairpost_proto::terms::{Address, ExchangeTerms, Fields, Recipient, Sender};
 use fairpost_proto::threshold::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::view::View;
@@ -205,7 +205,7 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<PartyCommand> {
     OsRng.fill_bytes(&mut nonce);
     OsRng.fill_bytes(&mut content);
     let created = fairpost::now();
-    let terms = Terms::new(Fields {
+    let terms = ExchangeTerms::new(Fields {
         protocol: Protocol::Cmp2,
         cluster: trust.cluster(),
         nonce,

@@ -16,8 +16,8 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::letter;
 use fairpost_proto::proof::Proof;
-use fairpost_proto::sealed::{self, Access, Salt, Sealing};
-use fairpost_proto::terms::{Address, Fields, Recipient, Sender, Terms};
+use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
+use fairpost_proto::terms::{Address, ExchangeTerms, Fields, Recipient, Sender};
 use fairpost_proto::verify::{self, Report};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -113,7 +113,7 @@ impl People {
         let mut fields = self.terms(cluster, Protocol::Cmp2, Digest::of(b"nothing"));
         fields.recipient.key = Some(invented.key_id());
         change(&mut fields);
-        let nro = Nro { terms: Terms::new(fields)?, sealed: Digest::of(b"nothing") };
+        let nro = Nro { terms: ExchangeTerms::new(fields)?, sealed: Digest::of(b"nothing") };
         Ok((invented, self.sender.sign(nro)?))
     }
 
@@ -121,14 +121,16 @@ impl People {
     pub fn defraud(&self, cluster: &Cluster, protocol: Protocol, garbage: &[u8]) -> anyhow::Result<Fraud> {
         let salt = Salt::generate(&mut OsRng);
         let promised = sealed::content_commitment(&salt, &mail()[..])?;
-        let terms = Terms::new(self.terms(cluster, protocol, promised))?;
+        let terms = ExchangeTerms::new(self.terms(cluster, protocol, promised))?;
         let recipient = self.recipient.sealing_key().public();
         let access = match protocol {
-            Protocol::Cmp1 => Access::Cmp1,
-            Protocol::Cmp2 => Access::Cmp2 { recipient, sender: self.sender.sealing_key().public() },
+            Protocol::Cmp1 => DecryptionPolicy::Cmp1,
+            Protocol::Cmp2 => {
+                DecryptionPolicy::Cmp2 { recipient, sender: self.sender.sealing_key().public() }
+            }
         };
         let (trust, exchange) = (&cluster.trust, terms.exchange());
-        let sealing = Sealing { cluster: trust.cluster(), key: trust.public_key(), exchange, access };
+        let sealing = SealParameters { cluster: trust.cluster(), key: trust.public_key(), exchange, access };
         let mut body = Vec::new();
         let made = sealed::seal(&sealing, &salt, garbage, &mut body)?;
         let nro = self.sender.sign(Nro { terms, sealed: made.digest })?;

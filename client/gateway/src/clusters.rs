@@ -15,7 +15,7 @@ use futures::future::join_all;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};
 
-use crate::breaker::CircuitBreaker;
+use crate::circuit_breaker::CircuitBreaker;
 use crate::config::Cluster as Settings;
 
 const DAY: Duration = Duration::from_secs(86_400);

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::customers::Customers;
 use crate::i18n::{Catalog, Texts};
 use crate::oidc::OpenIdProvider;
-use crate::seal::Seal;
+use crate::pdf_seal::PdfSealer;
 use crate::sms::SmsService;
 use crate::smtp::Relay;
 use crate::store::Store;
@@ -45,7 +45,7 @@ pub struct Gateway {
     /// The provider's and the customers' names and logos.
     pub brands: Brands,
     /// Seals certificates.
-    pub seal: Option<Seal>,
+    pub seal: Option<PdfSealer>,
     /// Sends codes by SMS.
     pub sms: Option<SmsService>,
     /// OpenID providers, by name.
@@ -63,7 +63,7 @@ impl Gateway {
         let vault = Vault::open(&config.keys, &config.recovery).context("keys")?;
         let texts = Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
         let brands = Brands::open(&config)?;
-        let seal = config.seal.as_ref().map(Seal::open).transpose().context("[seal]")?;
+        let seal = config.seal.as_ref().map(PdfSealer::open).transpose().context("[seal]")?;
         let sms = config.sms.as_ref().map(SmsService::open).transpose().context("[sms]")?;
         let oidc = config.oidc.iter().map(|(name, settings)| {
             Ok((name.clone(), OpenIdProvider::open(settings).with_context(|| format!("[oidc.{name}]"))?))

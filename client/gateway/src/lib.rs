@@ -18,7 +18,7 @@
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`provider_ca`], [`seal`], [`sms`], [`oidc`] | outgoing adapters |
+//! | [`smtp`], [`webhooks`], [`cards`], [`customers`], [`clusters`], [`provider_ca`], [`pdf_seal`], [`sms`], [`oidc`] | outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
@@ -33,10 +33,10 @@
 pub mod api;
 pub mod backup;
 pub mod brand;
-mod breaker;
 pub mod cards;
 pub mod certify;
 pub mod check;
+mod circuit_breaker;
 pub mod clusters;
 pub mod config;
 pub mod customers;
@@ -56,11 +56,11 @@ mod mime;
 pub mod model;
 pub mod monitor;
 pub mod oidc;
+pub mod pdf_seal;
 pub mod pickup;
 pub mod provider_ca;
 pub mod queue;
 pub mod run;
-pub mod seal;
 pub mod sms;
 pub mod smtp;
 mod ssrf;

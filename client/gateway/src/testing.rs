@@ -15,7 +15,7 @@ use fairpost_proto::view::{ClusterConfig, Member, Parameters, View};
 use sqlx::any::install_default_drivers;
 use sqlx::{AnyConnection, Connection as _};
 
-use crate::certify::{Original, Refusal, certify};
+use crate::certify::{Refusal, SubmittedMail, certify};
 use crate::model::Mail;
 use crate::vault::Vault;
 use crate::{Config, Gateway};
@@ -148,8 +148,11 @@ pub(crate) async fn send(gateway: &Gateway, from: &str, to: &str, subject: &str)
 
 /// Certifies a whole mail.
 pub(crate) async fn submit(gateway: &Gateway, from: &str, to: &str, mail: &str) -> Result<Mail, Refusal> {
-    let original =
-        Original::new(Address::parse(from).unwrap(), Address::parse(to).unwrap(), mail.as_bytes().to_vec());
+    let original = SubmittedMail::new(
+        Address::parse(from).unwrap(),
+        Address::parse(to).unwrap(),
+        mail.as_bytes().to_vec(),
+    );
     Box::pin(certify(gateway, original)).await
 }
 

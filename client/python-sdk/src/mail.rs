@@ -27,7 +27,7 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    pub(crate) fn of(terms: &fairpost_proto::terms::Terms) -> Self {
+    pub(crate) fn of(terms: &fairpost_proto::terms::ExchangeTerms) -> Self {
         Self {
             exchange: terms.exchange().to_string(),
             sender: terms.sender.address.to_string(),

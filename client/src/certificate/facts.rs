@@ -9,7 +9,7 @@ use fairpost_proto::evidence::{Nro, Nrr, Refusal};
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::posting::PostingProof;
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::{self, Opening};
 
@@ -98,7 +98,7 @@ impl Facts {
         Ok(facts)
     }
 
-    fn of_verdict(options: &Certificate<'_>, proof: &Proof) -> Result<(Self, Terms), Error> {
+    fn of_verdict(options: &Certificate<'_>, proof: &Proof) -> Result<(Self, ExchangeTerms), Error> {
         if proof.claim == Claim::Fraud {
             return Err(Error::Fraud);
         }
@@ -133,7 +133,7 @@ impl Facts {
         Ok((facts, report.terms))
     }
 
-    fn of_posting(options: &Certificate<'_>, posting: &PostingProof) -> Result<(Self, Terms), Error> {
+    fn of_posting(options: &Certificate<'_>, posting: &PostingProof) -> Result<(Self, ExchangeTerms), Error> {
         let posted = posting.verify(options.trust)?;
         let bytes = posting.to_bytes();
         let (trust, nro) =
@@ -144,7 +144,7 @@ impl Facts {
         Ok((facts, posted.terms))
     }
 
-    fn new(terms: &Terms, nro: &[u8], trust: &Trust, epoch: u32, mut servers: Vec<String>) -> Self {
+    fn new(terms: &ExchangeTerms, nro: &[u8], trust: &Trust, epoch: u32, mut servers: Vec<String>) -> Self {
         let from = terms.sender.address.as_str();
         servers.sort();
         Self {

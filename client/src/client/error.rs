@@ -8,8 +8,8 @@ use fairpost_proto::chain::Chain;
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{ClusterId, Digest, KeyId, Timestamp};
 use fairpost_proto::proof::Proof;
-use fairpost_proto::sealed::{self, Garbage};
-use fairpost_proto::terms::{Address, Terms};
+use fairpost_proto::sealed::{self, MalformedContent};
+use fairpost_proto::terms::{Address, ExchangeTerms};
 use tonic::Code;
 
 use super::reason::Reason;
@@ -167,7 +167,7 @@ impl From<evidence::Error> for Error {
 
 impl Error {
     /// What more servers say to `identity` than may be compromised, about a mail with these terms.
-    pub(super) fn rejected(code: Code, reason: Reason, identity: &Identity, terms: &Terms) -> Self {
+    pub(super) fn rejected(code: Code, reason: Reason, identity: &Identity, terms: &ExchangeTerms) -> Self {
         let now = crate::now();
         let ended = identity.chain().ok().map(Chain::not_after).filter(|end| *end < now);
         let message = match (&reason, ended) {
@@ -310,7 +310,7 @@ impl fmt::Display for Rejection {
 #[derive(Debug)]
 pub struct Fraud {
     /// In what way the mail is garbage.
-    pub garbage: Garbage,
+    pub garbage: MalformedContent,
     /// The proof for a judge, who needs the sealed mail beside it; or why it could not be had just now
     /// ([`Client::fraud_proof`](super::Client::fraud_proof) asks again).
     pub proof: Result<Proof, Error>,

@@ -69,7 +69,7 @@ use std::time::Duration;
 
 use fairpost_proto::evidence::{Answer, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_proto::lock::Locked;
+use fairpost_proto::lock::LockedKey;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::Method;
 use fairpost_proto::sealed;
@@ -408,7 +408,7 @@ impl Client {
     }
 
     /// All that a recipient checks before it signs. Gives the lock.
-    async fn check_for_receipt(&self, identity: &Identity, mail: &SealedMail) -> Result<Locked, Error> {
+    async fn check_for_receipt(&self, identity: &Identity, mail: &SealedMail) -> Result<LockedKey, Error> {
         if !mail.is_whole() {
             let message =
                 "only the header of this mail was read: signing a receipt requires the whole sealed mail";
@@ -453,7 +453,7 @@ impl Client {
 /// # Errors
 ///
 /// [`Error::Stranger`] and [`Error::Sealed`].
-pub fn lock_for_recipient(identity: &Identity, mail: &SealedMail) -> Result<Locked, Error> {
+pub fn lock_for_recipient(identity: &Identity, mail: &SealedMail) -> Result<LockedKey, Error> {
     check_party(identity, mail, Party::Recipient)?;
     Ok(mail.lock_for(identity.sealing_key())?)
 }

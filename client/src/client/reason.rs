@@ -3,7 +3,7 @@
 use core::fmt;
 
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 
 /// Why a cluster rejects a call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -83,7 +83,7 @@ impl Reason {
     }
 
     /// What was expected, what came and what to do next, for a mail with these terms.
-    pub(super) fn explain(&self, terms: &Terms, now: Timestamp) -> String {
+    pub(super) fn explain(&self, terms: &ExchangeTerms, now: Timestamp) -> String {
         let (created, expires) = (terms.created, terms.expires);
         match self {
             Self::TooLate => format!(
@@ -173,7 +173,7 @@ mod tests {
     fn every_reason_in_the_api_has_a_sentence() {
         let (address, now) =
             (Address::parse("anna@example.org").unwrap(), Timestamp::from_seconds(1).unwrap());
-        let terms = Terms::new(Fields {
+        let terms = ExchangeTerms::new(Fields {
             protocol: Protocol::Cmp2,
             cluster: ClusterId::new([1; 32]),
             nonce: [2; 16],

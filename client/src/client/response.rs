@@ -5,7 +5,7 @@ use fairpost_proto::chain::Chain;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::lock::Locked;
+use fairpost_proto::lock::LockedKey;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::request::WINDOW;
 use fairpost_proto::threshold::Token;
@@ -87,7 +87,7 @@ pub(super) fn proof(
     trust: &Trust,
     exchange: ExchangeId,
     claim: Claim,
-    lock: Option<&Locked>,
+    lock: Option<&LockedKey>,
     given: ProofParts,
 ) -> Result<(Proof, Report), String> {
     let expected = verdict(given.state())?;

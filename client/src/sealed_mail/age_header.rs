@@ -3,7 +3,7 @@
 use std::io::{self, BufRead as _, BufReader, Read};
 
 use fairpost_proto::sealed::{self, MAX_AGE_HEADER, Stanza};
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 
 /// How its last line begins.
 const MAC: &[u8] = b"---";
@@ -18,7 +18,7 @@ pub(super) struct AgeHeader {
 
 impl AgeHeader {
     /// Takes bytes as [`read`] gives them, if they are the header of a mail with these terms.
-    pub(super) fn parse(bytes: Vec<u8>, terms: &Terms) -> Result<Self, sealed::Error> {
+    pub(super) fn parse(bytes: Vec<u8>, terms: &ExchangeTerms) -> Result<Self, sealed::Error> {
         let stanza = sealed::inspect(bytes.as_slice(), terms.protocol, terms.exchange())?;
         Ok(Self { bytes, stanza })
     }

@@ -20,14 +20,14 @@ use super::handle::Handle;
 use super::metrics;
 use super::suspicion::{BanReason, Suspicions};
 use super::types::{LogId, Vote};
-use super::vote_grants::Electorate;
+use super::vote_grants::VoterSet;
 
 /// The most suspicions that are taken at a time: more than any view has members.
 pub const MAX_SUSPICIONS: usize = 64;
 
 struct Inner {
     own: u64,
-    electorate: Electorate,
+    electorate: VoterSet,
     known: Mutex<Suspicions>,
     candidates: Mutex<CandidateLimiter>,
     claims: Mutex<HigherTermReports>,
@@ -40,7 +40,7 @@ pub(super) struct FailureDetector(Arc<Inner>);
 
 impl FailureDetector {
     /// Of node `own`, where elections are called after times between these.
-    pub(super) fn new(own: u64, electorate: Electorate, shortest: Duration, longest: Duration) -> Self {
+    pub(super) fn new(own: u64, electorate: VoterSet, shortest: Duration, longest: Duration) -> Self {
         let faulty = electorate.faulty();
         Self(Arc::new(Inner {
             own,

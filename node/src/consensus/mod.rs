@@ -78,4 +78,4 @@ pub use node::{Options, start};
 pub use snapshot::Error as SnapshotError;
 pub use status::{LogComparison, Position, Status};
 pub use types::{Leader, Member, Proposal};
-pub use vote_grants::Electorate;
+pub use vote_grants::VoterSet;

@@ -21,7 +21,7 @@ use super::network::{self, Network, OutgoingSnapshots, PeerErrors};
 use super::state_machine::{self, StateMachine};
 use super::transport::Transport;
 use super::types::LogId;
-use super::vote_grants::{Electorate, VoteGrants};
+use super::vote_grants::{VoteGrants, VoterSet};
 use super::{elections, step_down};
 
 /// How this node takes part in Raft.
@@ -97,7 +97,7 @@ impl Options {
 /// [`Error::Options`], or [`Error::Fatal`] if what is on disk cannot be read.
 pub async fn start<M: Machine, T: Transport>(
     options: Options,
-    electorate: Electorate,
+    electorate: VoterSet,
     log: LogStore,
     machine: Arc<M>,
     transport: T,

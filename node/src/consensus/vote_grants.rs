@@ -55,7 +55,7 @@ const MAX_GRANTS: u64 = 64;
 const MIN_GRANT_BYTES: u64 = 5;
 
 #[derive(Clone)]
-pub struct Electorate {
+pub struct VoterSet {
     cluster: ClusterId,
     epoch: u32,
     identity: Arc<SigningKey>,
@@ -69,7 +69,7 @@ struct Voter {
     identity: VerifyingKey,
 }
 
-impl Electorate {
+impl VoterSet {
     /// The members of a view, by their indices; this node has this identity key.
     pub fn new(view: &View, identity: Arc<SigningKey>) -> Self {
         Self {
@@ -195,7 +195,7 @@ pub(super) fn read_list(from: &mut Reader) -> Result<BTreeMap<u64, Bytes>, codec
 }
 
 struct Inner {
-    electorate: Electorate,
+    electorate: VoterSet,
     log: LogStore,
     /// Those that this node was given.
     held: watch::Sender<TermGrants>,
@@ -217,7 +217,7 @@ impl fmt::Debug for VoteGrants {
 
 impl VoteGrants {
     /// With those that are in the log's database.
-    pub(super) fn new(electorate: Electorate, log: LogStore) -> Result<Self, log_store::Error> {
+    pub(super) fn new(electorate: VoterSet, log: LogStore) -> Result<Self, log_store::Error> {
         let held = watch::Sender::new(log.grants()?.unwrap_or_default());
         let (queuing, elected) = (tokio::sync::Mutex::new(()), Mutex::default());
         Ok(Self(Arc::new(Inner { electorate, log, held, queuing, elected })))
@@ -362,7 +362,7 @@ impl VoteGrants {
     }
 
     fn named(&self, successor: u64, term: u64) -> Result<Transfer, Violation> {
-        let Electorate { cluster, epoch, .. } = self.0.electorate;
+        let VoterSet { cluster, epoch, .. } = self.0.electorate;
         let successor = chain::key_id(&self.voter(successor)?.identity);
         Ok(Transfer { cluster, epoch, term, successor })
     }
@@ -392,7 +392,7 @@ impl VoteGrants {
     }
 
     fn expected(&self, candidate: u64, term: u64) -> Result<Grant, Violation> {
-        let Electorate { cluster, epoch, .. } = self.0.electorate;
+        let VoterSet { cluster, epoch, .. } = self.0.electorate;
         let candidate = chain::key_id(&self.voter(candidate)?.identity);
         Ok(Grant { cluster, epoch, term, candidate })
     }
@@ -429,17 +429,11 @@ pub(super) mod tests {
     }
 
     /// The nodes from 1 to `size`, as `own` sees them.
-    pub(in crate::consensus) fn electorate(own: u64, size: u64) -> Electorate {
+    pub(in crate::consensus) fn electorate(own: u64, size: u64) -> VoterSet {
         let voter = |id| (id, Voter { member: member(id), identity: key(id).verifying_key() });
         let voters = (1..=size).map(voter).collect();
         let faulty = fairpost_proto::quorum::Quorum::most_faults(size as usize);
-        Electorate {
-            cluster: ClusterId::new([1; 32]),
-            epoch: 0,
-            identity: Arc::new(key(own)),
-            voters,
-            faulty,
-        }
+        VoterSet { cluster: ClusterId::new([1; 32]), epoch: 0, identity: Arc::new(key(own)), voters, faulty }
     }
 
     /// The grants of these nodes among so many, for `candidate` in this term.

@@ -24,7 +24,7 @@ use crate::ceremony::service::{CeremonyService, MessageProposer, PeerLinks, Stag
 use crate::ceremony::state_machine::CeremonyMachine;
 use crate::ceremony::{Paths, read_proposal, state_file};
 use crate::config::{Config, credential};
-use crate::consensus::{self, Electorate};
+use crate::consensus::{self, VoterSet};
 use crate::host::clock;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys;
@@ -75,7 +75,7 @@ pub(super) async fn run(
     let members = proposal.members().iter();
     let clients = members.map(|member| connect(member, &credentials).map(consensus_client));
     let transport = RaftTransport::new(group, clients.collect::<Result<_, _>>()?);
-    let electorate = Electorate::of_proposal(&proposal, Arc::clone(&identity));
+    let electorate = VoterSet::of_proposal(&proposal, Arc::clone(&identity));
     let formed = electorate.members();
     let log = CeremonyMachine::new(&proposal, approved);
     let options = raft_options(index, config, proposal.quorum(), proposal.draft().parameters.skew);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use fairpost_proto::view::View;
 use tokio::sync::Mutex;
 
-use super::assess::{Answer, Probe, Report};
+use super::assess::{Report, StatusQuery, StatusResponse};
 use super::local_status::LocalStatus;
 use super::members::{self, Members};
 use super::verdicts;
@@ -73,16 +73,19 @@ impl RunningState {
     }
 
     /// What this node says of itself. Its clock is the measure, so there is no offset.
-    fn answer(&self) -> Result<Answer, String> {
+    fn answer(&self) -> Result<StatusResponse, String> {
         let status = self.own.status().map_err(|error| error.to_string())?;
-        Ok(Answer { clock_offset_millis: 0, ..Answer::new(status, clock::now(), Duration::ZERO) })
+        Ok(StatusResponse {
+            clock_offset_millis: 0,
+            ..StatusResponse::new(status, clock::now(), Duration::ZERO)
+        })
     }
 
     /// The same, as of a member that was asked.
-    pub(super) fn probe(&self) -> Probe {
+    pub(super) fn probe(&self) -> StatusQuery {
         let member = self.view.members().get(usize::from(self.index));
         let address = member.map(|member| member.address.clone()).unwrap_or_default();
-        Probe { name: self.own.name.clone(), address, outcome: self.answer() }
+        StatusQuery { name: self.own.name.clone(), address, outcome: self.answer() }
     }
 
     /// What all members say, and what it amounts to; at most so old as answers are kept.

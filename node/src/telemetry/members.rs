@@ -15,7 +15,7 @@ use fairpost_proto::view::View;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::assess::{Answer, Probe, explain};
+use super::assess::{StatusQuery, StatusResponse, explain};
 use crate::host::clock;
 
 const FRESH: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// What the members have answered lately. Whoever looks holds it alone.
 #[derive(Default)]
-pub(super) struct Members(Option<(Instant, Vec<Probe>)>);
+pub(super) struct Members(Option<(Instant, Vec<StatusQuery>)>);
 
 impl Members {
     /// The answers of all, in the view's order: those of a new round or of one shortly before `now`: never of two rounds, which would contradict each
@@ -33,9 +33,9 @@ impl Members {
         view: &View,
         now: Instant,
         ask: impl Fn(u16, Duration) -> F,
-    ) -> Vec<Probe>
+    ) -> Vec<StatusQuery>
     where
-        F: Future<Output = Result<Answer, String>>,
+        F: Future<Output = Result<StatusResponse, String>>,
     {
         if let Some((when, asked)) = &self.0
             && now.saturating_duration_since(*when) < FRESH
@@ -45,7 +45,11 @@ impl Members {
         let answers = view.members().iter().zip(0_u16..).map(|(member, index)| {
             let answer = ask(index, ANSWER_TIME);
             async move {
-                Probe { name: member.name.clone(), address: member.address.clone(), outcome: answer.await }
+                StatusQuery {
+                    name: member.name.clone(),
+                    address: member.address.clone(),
+                    outcome: answer.await,
+                }
             }
         });
         let asked = join_all(answers).await;
@@ -58,11 +62,11 @@ impl Members {
 pub(super) async fn ask(
     client: Option<AdminClient<crate::members::calls::EpochChannel>>,
     patience: Duration,
-) -> Result<Answer, String> {
+) -> Result<StatusResponse, String> {
     let mut client = client.ok_or("there is no such member")?;
     let (asked, sent) = (clock::now(), Instant::now());
     match timeout(patience, client.get_node_status(GetNodeStatusRequest {})).await {
-        Ok(Ok(answer)) => Ok(Answer::new(answer.into_inner(), asked, sent.elapsed())),
+        Ok(Ok(answer)) => Ok(StatusResponse::new(answer.into_inner(), asked, sent.elapsed())),
         Ok(Err(status)) => Err(explain(&status)),
         Err(_elapsed) => Err(format!("no answer within {patience:?}")),
     }

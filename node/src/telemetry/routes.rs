@@ -18,7 +18,7 @@ use axum::routing::get;
 use serde::Serialize;
 use tower::ServiceExt as _;
 
-use super::assess::{self, Node};
+use super::assess::{self, MemberStatus};
 use super::verdicts::Counts;
 use super::{Handle, Lifecycle, page};
 use crate::host::clock;
@@ -163,7 +163,7 @@ struct Form {
     stage: &'static str,
     cluster: Option<String>,
     name: Option<String>,
-    node: Node,
+    node: MemberStatus,
     checks: Vec<Check>,
     verdicts: Option<Verdicts>,
 }
@@ -200,20 +200,20 @@ fn form(node: &Handle, life: &Lifecycle) -> Form {
     let (version, stage, checks) = (VERSION, life.word(), life.checks());
     let Lifecycle::Running(running) = life else {
         let options = &node.0.options;
-        let node = Node {
+        let node = MemberStatus {
             name: options.name.clone(),
             address: options.address.to_string(),
             reached: true,
             not_ready_because: life.not_ready(),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             uptime_seconds: Some(options.started.elapsed().as_secs()),
-            ..Node::default()
+            ..MemberStatus::default()
         };
         return Form { version, stage, cluster: None, name: None, node, checks, verdicts: None };
     };
     // What takes others to tell is left out.
     let node = assess::node(&running.probe(), (0, 0));
-    let node = Node { lag: None, clock_offset_seconds: None, round_trip_seconds: None, ..node };
+    let node = MemberStatus { lag: None, clock_offset_seconds: None, round_trip_seconds: None, ..node };
     let recent = running.verdicts.recent(clock::now());
     let verdicts = Verdicts { last_hour: recent.hour.into(), since_start: recent.since_start.into() };
     let (cluster, name) = (running.view.cluster().to_string(), running.view.cluster_name());

@@ -169,7 +169,7 @@ impl PriorSignatures {
 
 /// What this server has seen of an exchange and of the entry that decides it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Observations {
+pub struct ExchangeObservations {
     /// When the entry was first in its log, by its own clock.
     pub entry: Option<Timestamp>,
     /// When it first saw a receipt that was in time, by its own clock.
@@ -180,7 +180,7 @@ pub struct Observations {
 /// computed from statements: whether somebody saw the entry late does not matter there.
 pub fn may_vote(
     signed: &PriorSignatures,
-    seen: &Observations,
+    seen: &ExchangeObservations,
     leaf: &Leaf,
     skew: Span,
 ) -> Result<(), Refusal> {
@@ -377,8 +377,8 @@ mod tests {
         Leaf { exchange, round: Round::FIRST, verdict, time: at(1000), nro, evidence }
     }
 
-    fn seen(entry: u64) -> Observations {
-        Observations { entry: Some(at(entry)), receipt: None }
+    fn seen(entry: u64) -> ExchangeObservations {
+        ExchangeObservations { entry: Some(at(entry)), receipt: None }
     }
 
     #[test]
@@ -478,7 +478,7 @@ mod tests {
 
     #[test]
     fn in_a_later_round_it_does_not_matter_what_was_seen_when() {
-        let unseen = Observations { entry: None, receipt: Some(at(900)) };
+        let unseen = ExchangeObservations { entry: None, receipt: Some(at(900)) };
         for verdict in [Verdict::Released, Verdict::Expired] {
             let leaf = Leaf { round: round(2), ..leaf(verdict) };
             assert_eq!(may_vote(&PriorSignatures::default(), &unseen, &leaf, SKEW), Ok(()));

@@ -19,7 +19,7 @@ use fairpost_proto::view::View;
 use super::segments::{LogSegment, TRUST, parts};
 use super::{Error, records, verify};
 use crate::evidence::Progress;
-use crate::{local_epochs, settings};
+use crate::{local_servers, settings};
 
 /// How many entries, leaves or records are written at once, about.
 const BATCH: usize = 1024;
@@ -45,7 +45,7 @@ pub struct RestoreSummary {
 /// If the backup is not valid, has nothing from before the member's epoch, or the member's data can't be written.
 pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<RestoreSummary, Error> {
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
-    let (first, newest) = (load(config)?, load(&local_epochs::newest(config)?)?);
+    let (first, newest) = (load(config)?, load(&local_servers::newest(config)?)?);
     let (trust, epoch) = own_epoch(&newest)?;
     // It may have epochs that this member has not heard of.
     let saved = settings::read_trust(&folder.join(TRUST)).ok();

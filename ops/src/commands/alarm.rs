@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use fairpost_ops::alarm::{self, AcknowledgeRequest, AlarmList};
 use fairpost_ops::operator;
-use fairpost_ops::status::{self, State};
+use fairpost_ops::status::{self, ClusterHealth};
 use fairpost_proto::ids::{Span, Timestamp};
 
 use crate::RunCommand;
@@ -66,7 +66,7 @@ impl RunCommand for Alarm {
                 let list = AlarmList::new(&report);
                 output.show(&list, AlarmList::table)?;
                 Ok(match report.state {
-                    State::Unreached => TEMPORARY_FAILURE.into(),
+                    ClusterHealth::Unreached => TEMPORARY_FAILURE.into(),
                     _ if list.is_loud() => DEGRADED.into(),
                     _ => ExitCode::SUCCESS,
                 })

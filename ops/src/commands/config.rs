@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use fairpost_node::ceremony::Paths;
 use fairpost_ops::settings::{Settings, exported};
-use fairpost_ops::{local_epochs, startup};
+use fairpost_ops::{local_servers, preflight};
 
 use crate::RunCommand;
 use crate::cli::{OutputArgs, print};
@@ -42,8 +42,8 @@ impl RunCommand for Config {
                 output.show(&Settings::read(&config, &exported())?, |settings| settings.table(effective))?;
             }
             Self::Validate { config } => {
-                for config in local_epochs::running(&config)? {
-                    let valid = startup::validate(&config)?;
+                for config in local_servers::running(&config)? {
+                    let valid = preflight::validate(&config)?;
                     let without = Paths::new(&valid).is_without_share(&valid);
                     let without = if without { "; it has no key share, so it will not sign" } else { "" };
                     print(&format!(

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use fairpost::interrupt;
 use fairpost_api::v1::LogFilter;
-use fairpost_ops::bundle::{Error, Options, make};
+use fairpost_ops::support_bundle::{Error, Options, make};
 use fairpost_ops::{doctor, operator};
 
 use super::doctor::CheckTargetArgs;

@@ -12,7 +12,7 @@ use clap::{Args, Parser};
 use fairpost::interrupt;
 use fairpost_node::keys::{Passphrase, read_passphrase};
 use fairpost_ops::share::{self, AdminConnection, LocalShare};
-use fairpost_ops::{local_epochs, operator};
+use fairpost_ops::{local_servers, operator};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
@@ -116,7 +116,7 @@ impl RunCommand for Share {
             Self::Open { which, decrypt_file } => open(&which, decrypt_file)?,
             Self::Close { which, keep_open } => close(&which, keep_open)?,
             Self::Copy { config, passphrase_file, for_operators } => {
-                let here = LocalShare::open(&local_epochs::newest(&config)?, Duration::ZERO)?;
+                let here = LocalShare::open(&local_servers::newest(&config)?, Duration::ZERO)?;
                 let is_new = !here.is_encrypted()?;
                 let given =
                     (!is_new || !for_operators).then(|| passphrase(passphrase_file.as_deref(), is_new));
@@ -151,7 +151,7 @@ fn open(which: &ShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
     let Some(config) = &which.node.config else {
         return opened(&which.node.far()?, Some(which.passphrase(false)?));
     };
-    which.each(&local_epochs::running(config)?, |here| {
+    which.each(&local_servers::running(config)?, |here| {
         if here.joins() {
             block_on(here.open_old(which.passphrase(false)?))?.map_err(ExitError::from)?;
             return Ok(print(
@@ -183,7 +183,7 @@ fn close(which: &ShareArgs, keep_open: bool) -> anyhow::Result<()> {
         }
         return closed(&which.node.far()?);
     };
-    which.each(&local_epochs::serving(config)?, |here| {
+    which.each(&local_servers::serving(config)?, |here| {
         if !here.is_encrypted()? {
             here.encrypt(which.passphrase(true)?)?;
             print(&format!("the key share in {} is encrypted\n", here.file().display()))?;

@@ -7,7 +7,7 @@ use fairpost_proto::trust::Trust;
 
 use super::files::certificate;
 use super::{Finding, Severity};
-use crate::status::{Node, Report, Share, State, authority, node_problem};
+use crate::status::{ClusterHealth, KeyShareStatus, MemberStatus, Report, authority, node_problem};
 
 /// Looks at what the members said.
 pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Finding> {
@@ -38,7 +38,7 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Findin
 }
 
 /// What was found of a member, with the page of the alarm that says the same.
-fn told(check: Finding, node: &Node, status: &Report) -> Finding {
+fn told(check: Finding, node: &MemberStatus, status: &Report) -> Finding {
     let text = node_problem(node);
     let Some(alarm) = status.alarm_details.iter().find(|alarm| Some(&alarm.text) == text.as_ref()) else {
         return check;
@@ -47,7 +47,7 @@ fn told(check: Finding, node: &Node, status: &Report) -> Finding {
     Finding { level, advice: format!("{}; see {}", check.advice, alarm.page), ..check }
 }
 
-fn member(node: &Node) -> Finding {
+fn member(node: &MemberStatus) -> Finding {
     let (what, name) = ("member", node.name.as_str());
     if let Some(error) = &node.error {
         let found = format!("no answer from {}: {error}", node.address);
@@ -57,14 +57,14 @@ fn member(node: &Node) -> Finding {
     }
     let because = node.not_ready_because.clone().unwrap_or_else(|| "no reason given".into());
     match (node.ready, node.share) {
-        (_, Some(Share::Bad)) => Finding::new(
+        (_, Some(KeyShareStatus::Bad)) => Finding::new(
             Severity::Failure,
             what,
             name,
             "its key share does not match the cluster's key",
             "restore this server's own share file",
         ),
-        (_, Some(Share::Closed)) => {
+        (_, Some(KeyShareStatus::Closed)) => {
             let advice = "if the key share is locked, run `fairpostctl share open`; otherwise follow the reported reason";
             Finding::new(
                 Severity::Warning,
@@ -89,7 +89,7 @@ fn member(node: &Node) -> Finding {
     }
 }
 
-fn versions(nodes: &[Node]) -> Finding {
+fn versions(nodes: &[MemberStatus]) -> Finding {
     let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in nodes {
         if let Some(version) = &node.version {
@@ -134,11 +134,11 @@ fn quorum(status: &Report) -> Finding {
         quorum.usable, quorum.members, quorum.quorum
     );
     match status.state {
-        State::Unreached => {
+        ClusterHealth::Unreached => {
             let advice = "no server answered: start the servers, or check the network path to them";
             Finding::new(Severity::Failure, "quorum", "", found, advice)
         }
-        State::NoQuorum => Finding::new(
+        ClusterHealth::NoQuorum => Finding::new(
             Severity::Failure,
             "quorum",
             "",

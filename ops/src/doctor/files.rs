@@ -10,7 +10,7 @@ use fairpost_node::store::Store;
 use fairpost_proto::ids::Timestamp;
 
 use super::{Finding, Severity};
-use crate::{node, settings, startup};
+use crate::{node, preflight, settings};
 
 /// A certificate that ends within so many seconds should be renewed: 30 days.
 pub(super) const SOON: u64 = 30 * 86_400;
@@ -25,7 +25,7 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Finding>
         let advice = "start the server, and rerun this command as root";
         return vec![Finding::new(Severity::Note, "configuration", name, found, advice)];
     }
-    let mut checks = vec![match startup::validate(path) {
+    let mut checks = vec![match preflight::validate(path) {
         Ok(_) => Finding::ok(
             "configuration",
             name,
@@ -33,11 +33,11 @@ pub(super) fn look(path: &Path, config: &Config, now: Timestamp) -> Vec<Finding>
         ),
         Err(error) => {
             let advice = match &error {
-                startup::Error::Data(_) => "mount the data disk before starting the server",
-                startup::Error::Passphrase { .. } => {
+                preflight::Error::Data(_) => "mount the data disk before starting the server",
+                preflight::Error::Passphrase { .. } => {
                     "until then the server answers requests but does not sign"
                 }
-                startup::Error::Settings(settings::Error::File(problem)) if problem.is_damage() => {
+                preflight::Error::Settings(settings::Error::File(problem)) if problem.is_damage() => {
                     "restore this server's own share file; without it the server answers requests but does not sign"
                 }
                 _ => {

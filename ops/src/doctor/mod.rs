@@ -25,7 +25,7 @@ use fairpost_proto::ids::Timestamp;
 
 use crate::cluster::{Cluster, newest_trust};
 use crate::status::survey;
-use crate::{local_epochs, settings, table};
+use crate::{local_servers, settings, table};
 
 /// The report as a table. Checks that passed are listed only with `all`, and only if another one did not.
 pub fn render(report: &Report, all: bool) -> String {
@@ -59,7 +59,7 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
     let mut own: Option<Cluster> = None;
     let mut servers = Vec::new();
     for path in &subject.configs {
-        match local_epochs::running(path) {
+        match local_servers::running(path) {
             Ok(running) => servers.extend(running),
             Err(retired) => checks.push(Finding::new(
                 Severity::Note,

@@ -2,7 +2,7 @@ use fairpost_api::v1::NodeStatus;
 
 use super::*;
 use crate::blame::tests::trust;
-use crate::status::{Answer, Probe, Report as Status};
+use crate::status::{Report as Status, StatusQuery, StatusResponse};
 
 fn check(level: Severity) -> Finding {
     Finding::new(level, "disk", "n1", "it is full", "make room")
@@ -38,7 +38,7 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
     let answer = |role: &str, epoch, blamed| {
         let status =
             NodeStatus { role: role.into(), term: 3, epoch, blamed, ready: true, ..NodeStatus::default() };
-        Ok(Answer { status, clock_offset_millis: 0, round_trip: Duration::ZERO })
+        Ok(StatusResponse { status, clock_offset_millis: 0, round_trip: Duration::ZERO })
     };
     let outcomes = [
         answer("leader", 0, vec!["n3".into()]),
@@ -46,8 +46,9 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
         answer("follower", 1, vec![]),
         Err("refused".into()),
     ];
-    let probe = |(number, outcome)| Probe { name: format!("n{number}"), address: "there".into(), outcome };
-    let probes: Vec<Probe> = (1..=4).zip(outcomes).map(probe).collect();
+    let probe =
+        |(number, outcome)| StatusQuery { name: format!("n{number}"), address: "there".into(), outcome };
+    let probes: Vec<StatusQuery> = (1..=4).zip(outcomes).map(probe).collect();
     let now = Timestamp::from_seconds(1).unwrap();
     let checks = cluster::look(&trust, &Status::new(trust.view(), &probes, now), now);
     let found = |kind: &str| {
@@ -74,10 +75,10 @@ fn a_half_upgraded_cluster_is_a_warning() {
     let look = |versions: [&str; 4]| {
         let probe = |(number, version): (u8, &str)| {
             let status = NodeStatus { version: version.into(), ready: true, ..NodeStatus::default() };
-            let outcome = Ok(Answer { status, clock_offset_millis: 0, round_trip: Duration::ZERO });
-            Probe { name: format!("n{number}"), address: "there".into(), outcome }
+            let outcome = Ok(StatusResponse { status, clock_offset_millis: 0, round_trip: Duration::ZERO });
+            StatusQuery { name: format!("n{number}"), address: "there".into(), outcome }
         };
-        let probes: Vec<Probe> = (1..).zip(versions).map(probe).collect();
+        let probes: Vec<StatusQuery> = (1..).zip(versions).map(probe).collect();
         let checks = cluster::look(&trust, &Status::new(trust.view(), &probes, now), now);
         checks.into_iter().find(|check| check.check == "version").unwrap()
     };

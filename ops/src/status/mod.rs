@@ -7,7 +7,9 @@
 mod probe;
 mod render;
 
-pub use fairpost_node::telemetry::assess::{Answer, Members, Node, Probe, Report, Share, State};
+pub use fairpost_node::telemetry::assess::{
+    ClusterHealth, KeyShareStatus, MemberStatus, QuorumStatus, Report, StatusQuery, StatusResponse,
+};
 pub(crate) use fairpost_node::telemetry::assess::{authority, explain, node_problem};
 pub use probe::{probe, report, survey};
 pub use render::{line, table};

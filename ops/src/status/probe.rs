@@ -5,7 +5,7 @@ use std::time::Instant;
 use fairpost_api::limits;
 use fairpost_api::v1::GetNodeStatusRequest;
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_node::telemetry::assess::{Answer, Probe, Report};
+use fairpost_node::telemetry::assess::{Report, StatusQuery, StatusResponse};
 use fairpost_proto::view::Member;
 use tonic::transport::Channel;
 
@@ -29,10 +29,10 @@ pub async fn report(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
 pub async fn survey(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     let probes = probe(cluster).await?;
     // Version 0.1.0-2 runs the epoch before as a server of its own, and only that one knows how it is.
-    let runs_before = probes
-        .iter()
-        .flat_map(|probe| &probe.outcome)
-        .any(|Answer { status, .. }| status.history.is_none() && status.epoch_before_until_millis.is_some());
+    let runs_before =
+        probes.iter().flat_map(|probe| &probe.outcome).any(|StatusResponse { status, .. }| {
+            status.history.is_none() && status.epoch_before_until_millis.is_some()
+        });
     let before = match cluster
         .view()
         .epoch()
@@ -51,21 +51,21 @@ pub async fn survey(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
 /// # Errors
 ///
 /// If they refuse the operator's key: that says nothing about the cluster.
-pub async fn probe(cluster: &Cluster) -> Result<Vec<Probe>, OperatorKeyRejected> {
+pub async fn probe(cluster: &Cluster) -> Result<Vec<StatusQuery>, OperatorKeyRejected> {
     let connect = |member: &Member| {
         cluster.admin(member).map(|client| client.max_decoding_message_size(limits::STATUS))
     };
     let said = cluster.each_with(connect, ask).await?;
     let asked = said.into_iter().zip(cluster.view().members());
     Ok(asked
-        .map(|((name, outcome), member)| Probe { name, address: member.address.clone(), outcome })
+        .map(|((name, outcome), member)| StatusQuery { name, address: member.address.clone(), outcome })
         .collect())
 }
 
-async fn ask(mut client: AdminClient<Channel>) -> Result<Answer, tonic::Status> {
+async fn ask(mut client: AdminClient<Channel>) -> Result<StatusResponse, tonic::Status> {
     // The first call also connects; the second alone is timed.
     client.get_node_status(GetNodeStatusRequest {}).await?;
     let (asked, sent) = (operator::now(), Instant::now());
     let answer = client.get_node_status(GetNodeStatusRequest {}).await?;
-    Ok(Answer::new(answer.into_inner(), asked, sent.elapsed()))
+    Ok(StatusResponse::new(answer.into_inner(), asked, sent.elapsed()))
 }

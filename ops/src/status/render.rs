@@ -1,7 +1,7 @@
 //! Formats the status report as text.
 
 use fairpost_node::telemetry::assess::{
-    Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, FetchProgress, Node, Report,
+    Alarm, ChangeUnderWay, EarlierEpoch, EpochHistory, FetchProgress, MemberStatus, Report,
 };
 
 use crate::table;
@@ -114,7 +114,7 @@ pub fn line(report: &Report) -> String {
     )
 }
 
-fn row(node: &Node) -> [String; 12] {
+fn row(node: &MemberStatus) -> [String; 12] {
     let number = |value: Option<u64>| value.map_or_else(|| "-".into(), |value| value.to_string());
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".into());
     let ready = match (node.reached, node.ready) {
@@ -144,11 +144,11 @@ fn row(node: &Node) -> [String; 12] {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_node::telemetry::assess::{Members, Share, State};
+    use fairpost_node::telemetry::assess::{ClusterHealth, KeyShareStatus, QuorumStatus};
 
     use super::*;
 
-    fn report(nodes: Vec<Node>, state: State, usable: usize) -> Report {
+    fn report(nodes: Vec<MemberStatus>, state: ClusterHealth, usable: usize) -> Report {
         let (members, faults, quorum, majority) = (4, 1, 3, 3);
         let margin = usable as i64 - 3;
         Report {
@@ -161,7 +161,7 @@ mod tests {
             history: vec![],
             earlier_epochs: vec![],
             state,
-            quorum: Members { members, faults, quorum, majority, usable, running: usable, margin },
+            quorum: QuorumStatus { members, faults, quorum, majority, usable, running: usable, margin },
             leader: Some("n2".into()),
             oldest_uncertified_seconds: None,
             alarms: vec![],
@@ -171,38 +171,42 @@ mod tests {
         }
     }
 
-    fn well(number: usize) -> Node {
-        Node {
+    fn well(number: usize) -> MemberStatus {
+        MemberStatus {
             name: format!("n{number}"),
             reached: true,
             ready: true,
-            share: Some(Share::Working),
+            share: Some(KeyShareStatus::Working),
             certificate_not_after: Some("2036-11-25T09:00:00Z".into()),
             disk_free_bytes: Some(1 << 30),
             disk_bytes: Some(4 << 30),
-            ..Node::default()
+            ..MemberStatus::default()
         }
     }
 
     #[test]
     fn a_cluster_that_is_fine_is_a_short_line() {
-        let report = report((1..=4).map(well).collect(), State::Fine, 4);
+        let report = report((1..=4).map(well).collect(), ClusterHealth::Fine, 4);
         assert_eq!(line(&report), "fine: 4 of 4 ready, 1 more may fail, leader n2");
         assert!(table(&report).contains("2036-11-25   25 % free  yes"), "{}", table(&report));
     }
 
     #[test]
     fn a_node_that_is_down_is_seen_in_the_table() {
-        let mut nodes: Vec<Node> = (1..=3).map(well).collect();
-        nodes.push(Node { name: "n4".into(), error: Some("refused".into()), ..Node::default() });
-        let table = table(&report(nodes, State::Degraded, 3));
+        let mut nodes: Vec<MemberStatus> = (1..=3).map(well).collect();
+        nodes.push(MemberStatus {
+            name: "n4".into(),
+            error: Some("refused".into()),
+            ..MemberStatus::default()
+        });
+        let table = table(&report(nodes, ClusterHealth::Degraded, 3));
         assert!(table.contains("3 of 4 needed, 3 usable; no more may fail"), "{table}");
         assert!(table.lines().any(|line| line.starts_with("n4") && line.ends_with("no answer")), "{table}");
     }
 
     #[test]
     fn the_next_epoch_is_told_of() {
-        let mut report = report((1..=4).map(well).collect(), State::Fine, 4);
+        let mut report = report((1..=4).map(well).collect(), ClusterHealth::Fine, 4);
         report.next_epoch_from = Some("2026-11-25T09:00:00Z".into());
         let table = table(&report);
         assert!(
@@ -213,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_cluster_that_stands_no_compromised_node_says_so() {
-        let mut report = report(vec![], State::Fine, 4);
+        let mut report = report(vec![], ClusterHealth::Fine, 4);
         report.quorum.faults = 0;
         assert!(table(&report).contains("crash-tolerant only"));
     }

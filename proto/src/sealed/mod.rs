@@ -14,7 +14,7 @@
 //! ```
 //!
 //! EXCHANGE is the exchange id and LOCKDIGEST the SHA-256 of the lock, both in unpadded base64url (RFC 4648 §5). The
-//! lock is the [`Locked`](crate::lock::Locked) file key, for the message
+//! lock is the [`LockedKey`](crate::lock::LockedKey) file key, for the message
 //! [`Message::released`](crate::threshold::Message::released) of this exchange. A copy is the same lock, sealed by HPKE
 //! (RFC 9180, base mode, DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305) to a party's
 //! [`SealingKey`]: the encapsulated key (32), then the ciphertext (96); `info` is "fairpost/cmp2/v1" || exchange id
@@ -25,12 +25,12 @@
 //!
 //! Before anybody signs, [`inspect`] checks the stanza, and in CMP2 [`Stanza::lock_for`] the party's own copy. Once the
 //! token exists, [`open`] writes the mail. A body that passed the inspection and then does not open to what the terms
-//! commit to is [`Garbage`], which together with NRO, lock and token is a proof of fraud.
+//! commit to is [`MalformedContent`], which together with NRO, lock and token is a proof of fraud.
 //!
 //! # Relies on
 //!
 //! - The caller of [`open`] has verified the token for this exchange's release message, and the body's digest against
-//!   the NRO: only then does [`Garbage`] accuse the sender.
+//!   the NRO: only then does [`MalformedContent`] accuse the sender.
 //! - The caller passes nothing on that [`open`] wrote, until it has returned `Ok`.
 //!
 //! # Guarantees
@@ -61,14 +61,15 @@ pub use container::{MAGIC, MAX_HEADER, body_digest, read_header, write_header};
 pub use header::MAX_AGE_HEADER;
 pub use key::{SealingKey, SealingPublicKey};
 pub use open::{Opened, open};
-pub use seal::{Access, Salt, Sealed, Sealing, content_commitment, seal};
+pub use seal::{DecryptionPolicy, Salt, SealParameters, Sealed, content_commitment, seal};
 pub use stanza::{Stanza, inspect};
 
 use crate::ids::{Digest, ExchangeId};
 use crate::lock;
 
-/// The preferred name of [`Garbage`].
-pub type MalformedContent = Garbage;
+// The released names, which programs may use.
+#[doc(hidden)]
+pub use self::{DecryptionPolicy as Access, MalformedContent as Garbage, SealParameters as Sealing};
 
 /// Why a sealed mail is refused, does not open, or could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -208,7 +209,7 @@ pub enum Error {
     },
     /// The sender sealed something that does not open to what the terms commit to.
     #[error("the sealed mail is garbage: {0}")]
-    Garbage(#[from] Garbage),
+    Garbage(#[from] MalformedContent),
     /// A mail or a container could not be read.
     #[error("reading: {0}")]
     Read(#[from] io::Error),
@@ -223,7 +224,7 @@ pub enum Error {
 /// In what way a sealed mail is garbage, although its stanza is in order and the token is right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Garbage {
+pub enum MalformedContent {
     /// The token does not open the lock.
     #[error("{0}")]
     Lock(lock::Error),

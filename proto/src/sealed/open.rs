@@ -9,9 +9,9 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::header::{self, Header};
-use super::{Error, Garbage, Salt, Stanza, each_piece};
+use super::{Error, MalformedContent, Salt, Stanza, each_piece};
 use crate::ids::Digest;
-use crate::lock::Locked;
+use crate::lock::LockedKey;
 use crate::threshold::Token;
 
 /// A mail that was opened, and is what the terms commit to.
@@ -34,7 +34,7 @@ pub struct Opened {
 /// about the sender.
 pub fn open<R: Read, W: Write>(
     body: R,
-    lock: &Locked,
+    lock: &LockedKey,
     token: &Token,
     content: Digest,
     out: W,
@@ -49,7 +49,7 @@ pub fn open<R: Read, W: Write>(
 
 fn open_watched(
     mut body: impl BufRead,
-    lock: &Locked,
+    lock: &LockedKey,
     token: &Token,
     content: Digest,
     mut out: impl Write,
@@ -61,13 +61,13 @@ fn open_watched(
         return Err(Error::OtherLock { expected, found });
     }
 
-    let file_key = KnownKey(lock.unlock(token).map_err(Garbage::Lock)?);
+    let file_key = KnownKey(lock.unlock(token).map_err(MalformedContent::Lock)?);
     let payload = Decryptor::new_buffered(Cursor::new(header).chain(body))
         .and_then(|age| age.decrypt(iter::once(&file_key as &dyn Identity)))
         .map_err(|error| match error {
-            DecryptError::InvalidMac => Garbage::HeaderMac,
+            DecryptError::InvalidMac => MalformedContent::HeaderMac,
             // The header is in order: so the body ends before the payload's nonce does.
-            _ => Garbage::Payload { after: 0 },
+            _ => MalformedContent::Payload { after: 0 },
         })?;
 
     let mut salt = Salt::SIZE;
@@ -78,14 +78,14 @@ fn open_watched(
         salt = salt.saturating_sub(piece.len());
         out.write_all(mail).map_err(Error::Write)
     };
-    let total = each_piece(payload, write, |after, _| Error::Garbage(Garbage::Payload { after }))?;
+    let total = each_piece(payload, write, |after, _| Error::Garbage(MalformedContent::Payload { after }))?;
     out.flush().map_err(Error::Write)?;
 
     let expected = Salt::SIZE as u64;
-    let bytes = total.checked_sub(expected).ok_or(Garbage::NoSalt { expected, found: total })?;
+    let bytes = total.checked_sub(expected).ok_or(MalformedContent::NoSalt { expected, found: total })?;
     match Digest::new(hasher.finalize().into()) {
         found if found == content => Ok(Opened { bytes }),
-        found => Err(Garbage::Content { committed: content, found }.into()),
+        found => Err(MalformedContent::Content { committed: content, found }.into()),
     }
 }
 

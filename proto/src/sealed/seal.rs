@@ -41,7 +41,7 @@ impl Salt {
 
 /// To whom a mail is sealed, and until when.
 #[derive(Clone, Debug)]
-pub struct Sealing {
+pub struct SealParameters {
     /// The cluster that is to release it.
     pub cluster: ClusterId,
     /// That cluster's key.
@@ -49,12 +49,12 @@ pub struct Sealing {
     /// The exchange that it is to be released in.
     pub exchange: ExchangeId,
     /// Who can open it then.
-    pub access: Access,
+    pub access: DecryptionPolicy,
 }
 
 /// Who can open a mail once it is released.
 #[derive(Clone, Debug)]
-pub enum Access {
+pub enum DecryptionPolicy {
     /// CMP1: whoever holds it and the token.
     Cmp1,
     /// CMP2: these two, with the token.
@@ -97,13 +97,18 @@ pub fn content_commitment<R: Read>(salt: &Salt, mail: R) -> Result<Digest, Error
 /// # Errors
 ///
 /// [`Error::Read`], [`Error::Write`] or [`Error::Encrypt`].
-pub fn seal<R: Read, W: Write>(sealing: &Sealing, salt: &Salt, mail: R, out: W) -> Result<Sealed, Error> {
+pub fn seal<R: Read, W: Write>(
+    sealing: &SealParameters,
+    salt: &Salt,
+    mail: R,
+    out: W,
+) -> Result<Sealed, Error> {
     seal_plaintext(sealing, salt.0.as_slice().chain(mail), out)
 }
 
 /// Seals salt and mail as one; by itself only for tests, which seal less than a salt.
 pub(super) fn seal_plaintext<R: Read, W: Write>(
-    sealing: &Sealing,
+    sealing: &SealParameters,
     plaintext: R,
     out: W,
 ) -> Result<Sealed, Error> {
@@ -135,18 +140,18 @@ pub(super) fn seal_plaintext<R: Read, W: Write>(
 /// writes as a header is dropped ([`AfterHeader`]), and this one goes in its place: the payload depends on nothing
 /// in the header but the file key.
 struct HeaderMaker<'s> {
-    sealing: &'s Sealing,
+    sealing: &'s SealParameters,
     header: RefCell<Vec<u8>>,
 }
 
 impl Recipient for HeaderMaker<'_> {
     fn wrap_file_key(&self, file_key: &FileKey) -> Result<(Vec<Stanza>, HashSet<String>), EncryptError> {
-        let Sealing { cluster, key, exchange, access } = self.sealing;
+        let SealParameters { cluster, key, exchange, access } = self.sealing;
         let message = Message::released(*cluster, *exchange);
         let lock = lock::lock(key, &message, file_key.expose_secret(), &mut OsRng);
         let header = match access {
-            Access::Cmp1 => stanza::cmp1(*exchange, &lock),
-            Access::Cmp2 { recipient, sender } => {
+            DecryptionPolicy::Cmp1 => stanza::cmp1(*exchange, &lock),
+            DecryptionPolicy::Cmp2 { recipient, sender } => {
                 let copies: Result<Vec<_>, _> =
                     [recipient, sender].iter().map(|key| key.seal(*exchange, &lock, &mut OsRng)).collect();
                 stanza::cmp2(*exchange, lock.digest(), copies.map_err(io::Error::other)?.concat())

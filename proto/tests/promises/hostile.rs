@@ -22,7 +22,7 @@ use fairpost_proto::proof::Proof;
 use fairpost_proto::request::Request;
 use fairpost_proto::round::{Acknowledgement, Statement};
 use fairpost_proto::suspicion::Suspicion;
-use fairpost_proto::terms::{Address, Terms};
+use fairpost_proto::terms::{Address, ExchangeTerms};
 use fairpost_proto::transfer::Transfer;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::verify;
@@ -68,7 +68,7 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<era::Call>(bytes),
         signed::<era::Start>(bytes),
         signed::<EpochStart>(bytes),
-        Terms::parse(bytes).is_ok(),
+        ExchangeTerms::parse(bytes).is_ok(),
         Leaf::parse(bytes).is_ok(),
         Certificate::parse(bytes).is_ok(),
         View::parse_genesis(bytes).is_ok(),

@@ -7,7 +7,7 @@ use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::sealed::{self, Garbage};
+use fairpost_proto::sealed::{self, MalformedContent};
 use fairpost_proto::threshold::Message;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::{Error, Opening, Report, verify, verify_with_mail};
@@ -373,7 +373,10 @@ fn garbage_under_a_valid_lock_is_no_delivery_and_proves_fraud() {
     let world = world();
     for exchange in [&world.garbage1, &world.garbage2] {
         let committed = exchange.nro.payload().terms.content;
-        let is_it = |garbage: &Garbage| matches!(garbage, Garbage::Content { committed: terms, found } if *terms == committed && *found != committed);
+        let is_it = |garbage: &MalformedContent| {
+            matches!(garbage, MalformedContent::Content { committed: terms, found }
+                if *terms == committed && *found != committed)
+        };
         let error = opened(&world.proof(exchange, YES), exchange).0.unwrap_err();
         assert!(matches!(&error, Error::Garbage(garbage) if is_it(garbage)), "{error}");
         let report = opened(&claimed(exchange), exchange).0.unwrap();
@@ -382,9 +385,9 @@ fn garbage_under_a_valid_lock_is_no_delivery_and_proves_fraud() {
     }
     let exchange = &world.unopenable;
     let error = opened(&world.proof(exchange, YES), exchange).0.unwrap_err();
-    assert!(matches!(error, Error::Garbage(Garbage::Lock(_))), "{error}");
+    assert!(matches!(error, Error::Garbage(MalformedContent::Lock(_))), "{error}");
     let report = opened(&claimed(exchange), exchange).0.unwrap();
-    assert!(matches!(report.opening, Opening::Fraud(Garbage::Lock(_))));
+    assert!(matches!(report.opening, Opening::Fraud(MalformedContent::Lock(_))));
 }
 
 #[test]

@@ -4,9 +4,9 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp};
 use fairpost_proto::letter;
-use fairpost_proto::lock::Locked;
-use fairpost_proto::sealed::{self, Access, Salt, Sealing, content_commitment, seal};
-use fairpost_proto::terms::{Fields, Recipient, Sender, Terms};
+use fairpost_proto::lock::LockedKey;
+use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters, content_commitment, seal};
+use fairpost_proto::terms::{ExchangeTerms, Fields, Recipient, Sender};
 use fairpost_proto::view::View;
 
 use crate::people::Person;
@@ -20,7 +20,7 @@ pub(crate) struct Exchange {
     /// The part in the mail, from its magic on.
     pub(crate) container: Vec<u8>,
     /// In CMP2, what a party discloses.
-    pub(crate) disclosure: Option<Locked>,
+    pub(crate) disclosure: Option<LockedKey>,
 }
 
 pub(crate) fn fields(
@@ -60,7 +60,7 @@ impl Mails<'_> {
     ) -> Exchange {
         let nonce = Digest::of(name.as_bytes()).as_bytes()[..16].try_into().unwrap();
         let fields = fields(self.genesis, self.sender, self.recipient, protocol, nonce);
-        let terms = Terms::new(fields).unwrap();
+        let terms = ExchangeTerms::new(fields).unwrap();
         let stored = stored_body(name);
         let fits = |body: &Vec<u8>| sealed::inspect(&body[..], protocol, terms.exchange()).is_ok();
         let body = match stored.filter(fits) {
@@ -79,16 +79,16 @@ impl Mails<'_> {
         Exchange { nro, container, disclosure }
     }
 
-    fn seal(&self, terms: &Terms, mail: &[u8], locked_to: ClusterId) -> Vec<u8> {
+    fn seal(&self, terms: &ExchangeTerms, mail: &[u8], locked_to: ClusterId) -> Vec<u8> {
         let access = match terms.protocol {
-            Protocol::Cmp1 => Access::Cmp1,
-            Protocol::Cmp2 => Access::Cmp2 {
+            Protocol::Cmp1 => DecryptionPolicy::Cmp1,
+            Protocol::Cmp2 => DecryptionPolicy::Cmp2 {
                 recipient: self.recipient.sealing.public(),
                 sender: self.sender.sealing.public(),
             },
         };
         let (key, exchange) = (self.genesis.public_key(), terms.exchange());
-        let sealing = Sealing { cluster: locked_to, key, exchange, access };
+        let sealing = SealParameters { cluster: locked_to, key, exchange, access };
         let mut body = Vec::new();
         seal(&sealing, &Salt::from_bytes(SALT), mail, &mut body).unwrap();
         body

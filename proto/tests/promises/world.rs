@@ -12,7 +12,7 @@ use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Ve
 use fairpost_proto::leaf::{Leaf, Round};
 use fairpost_proto::merkle::{self, InclusionProof};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::terms::{Fields, Terms};
+use fairpost_proto::terms::{ExchangeTerms, Fields};
 use fairpost_proto::threshold::{Commitment, KeyShare, Message, Token, combine, deal};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
@@ -204,7 +204,7 @@ impl World {
     pub(crate) fn nro(&self, change: impl FnOnce(&mut Fields)) -> Signed<Nro> {
         let mut fields = self.fields();
         change(&mut fields);
-        self.sender.sign(Nro { terms: Terms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
+        self.sender.sign(Nro { terms: ExchangeTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
     }
 
     /// What is signed for this verdict, by whom it should be; none for Expired.

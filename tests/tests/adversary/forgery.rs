@@ -7,7 +7,7 @@ use fairpost_proto::entry::{Command, PartyCommand};
 use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 use fairpost_tests::stage::{Stage, demand};
 use fairpost_tests::{call, certified, envelope, request};
 use rand::Rng as _;
@@ -78,7 +78,7 @@ fn forged(
         ),
     ];
     for (what, fields, signer) in altered {
-        let nro = signer.sign(Nro { terms: Terms::new(fields)?, sealed: Digest::of(b"sealed") })?;
+        let nro = signer.sign(Nro { terms: ExchangeTerms::new(fields)?, sealed: Digest::of(b"sealed") })?;
         let receipt = people.recipient.sign(Nrr(Answer::to(&nro)))?;
         let evidence = Some(receipt.bytes().to_vec());
         all.push((

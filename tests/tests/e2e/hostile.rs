@@ -10,7 +10,7 @@ mod requests;
 use fairpost::client::Error;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
-use fairpost_proto::sealed::Garbage;
+use fairpost_proto::sealed::MalformedContent;
 use fairpost_proto::verify::{self, Opening};
 use fairpost_tests::{Cluster, People, Settings, mail};
 
@@ -38,7 +38,8 @@ async fn garbage_under_a_valid_lock_is_proof_of_fraud(cluster: &Cluster, people:
         };
         let promised = fraud.mail.terms().content;
         assert!(
-            matches!(&caught.garbage, Garbage::Content { committed, found } if *committed == promised && found != committed),
+            matches!(&caught.garbage, MalformedContent::Content { committed, found }
+                if *committed == promised && found != committed),
             "{}",
             caught.garbage
         );

@@ -6,8 +6,8 @@ use fairpost::seal::{Options, seal_to_address};
 use fairpost::{Address, SealedMail};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::Protocol;
-use fairpost_proto::sealed::{self, Access, Salt, Sealing};
-use fairpost_proto::terms::Terms;
+use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
+use fairpost_proto::terms::ExchangeTerms;
 use fairpost_tests::postfix::{COPY, FORWARDS};
 use fairpost_tests::{People, certified, run};
 use rand::rngs::OsRng;
@@ -75,16 +75,16 @@ async fn gateway_domain_accepts_only_known_addresses() {
 }
 
 /// The sealed part of a mail that its sender has signed, with something else locked in it.
-fn defraud(site: &Site, people: &People) -> (Terms, Vec<u8>) {
+fn defraud(site: &Site, people: &People) -> (ExchangeTerms, Vec<u8>) {
     let (salt, trust) = (Salt::generate(&mut OsRng), &site.cluster.trust);
     let promised = sealed::content_commitment(&salt, &b"Subject: Lease\n\nYou may stay.\n"[..]).unwrap();
     let mut fields = people.terms(&site.cluster, Protocol::Cmp1, promised);
     // To whoever is certified for the address, as to people without a card.
     fields.recipient.key = None;
-    let terms = Terms::new(fields).unwrap();
+    let terms = ExchangeTerms::new(fields).unwrap();
     let (cluster, key, exchange) = (trust.cluster(), trust.public_key(), terms.exchange());
     let (mut part, mut body) = (Vec::new(), Vec::new());
-    let sealing = Sealing { cluster, key, exchange, access: Access::Cmp1 };
+    let sealing = SealParameters { cluster, key, exchange, access: DecryptionPolicy::Cmp1 };
     let made = sealed::seal(&sealing, &salt, &b"Subject: Lease\n\nYou have to go.\n"[..], &mut body).unwrap();
     let nro = people.sender.sign(Nro { terms: terms.clone(), sealed: made.digest }).unwrap();
     sealed::write_header(&fairpost_proto::letter::write_header(&nro), &mut part).unwrap();

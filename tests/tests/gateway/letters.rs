@@ -1,10 +1,10 @@
 //! Mails that tests write, and what they look for in them.
 
 use fairpost::mail::Cover;
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 
 /// A mail with this sealed part, as another provider sends it.
-pub(crate) fn pack(terms: &Terms, part: &[u8]) -> String {
+pub(crate) fn pack(terms: &ExchangeTerms, part: &[u8]) -> String {
     let cover = Cover {
         from: &terms.sender.address,
         to: &terms.recipient.address,

@@ -15,7 +15,7 @@ use super::idempotency::{ApiResponse, RequestSeed, once};
 use super::problem::Problem;
 use super::submit::{from_fields, idempotency_key, json_limit, refused};
 use super::{Shared, body};
-use crate::certify::{self, Original};
+use crate::certify::{self, SubmittedMail};
 use crate::model::{Key, MailObject, is_same};
 
 pub(super) const MAX_RECIPIENTS: usize = 100;
@@ -69,7 +69,7 @@ pub(super) async fn send(
         }
         for index in 0..count {
             let original = original(&api, &key, &fields, index, attempt).await?;
-            let original = Original { key: idempotency_key(&key, &headers), ..original };
+            let original = SubmittedMail { key: idempotency_key(&key, &headers), ..original };
             mails.push(MailObject::new(
                 &Box::pin(certify::certify(&api.gateway, original)).await.map_err(refused)?,
             ));
@@ -86,7 +86,7 @@ async fn original(
     fields: &Value,
     index: usize,
     mut attempt: RequestSeed,
-) -> Result<Original, Problem> {
+) -> Result<SubmittedMail, Problem> {
     let mut fields = fields.clone();
     if let Some(to) = fields.get_mut("to") {
         *to = to.get(index).cloned().unwrap_or_default();
@@ -101,5 +101,5 @@ async fn original(
             Some("to") => Problem { field: Some(format!("to[{index}]")), ..problem },
             _ => problem,
         })?;
-    Ok(Original { max_bytes: Some(api.settings.max_bytes), ..original })
+    Ok(SubmittedMail { max_bytes: Some(api.settings.max_bytes), ..original })
 }

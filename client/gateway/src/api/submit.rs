@@ -13,7 +13,7 @@ use super::compose::{ComposedMail, NewMail};
 use super::idempotency::{ApiResponse, HEADER, RequestSeed, once};
 use super::problem::{Code, Problem};
 use super::{Shared, body, parameters, raw_message};
-use crate::certify::{Original, Refusal, certify};
+use crate::certify::{Refusal, SubmittedMail, certify};
 use crate::i18n::Catalog;
 use crate::model::{Key, MailObject, Owner, is_same};
 
@@ -92,7 +92,7 @@ fn read(
     owner: &Owner,
     texts: &Catalog,
     attempt: &RequestSeed,
-) -> Result<Original, Problem> {
+) -> Result<SubmittedMail, Problem> {
     let to = wishes.to.as_deref().map(recipient).transpose()?;
     if is_json {
         let mut new: NewMail = body::parse(spool)?;
@@ -109,7 +109,8 @@ fn read(
     let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
     let (sender, mail) = raw_message::read(spool, attempt)?;
     let language = language(texts, wishes.language)?;
-    let mut original = Original { language, ..Original::new(own_sender(owner, sender)?, recipient, mail) };
+    let mut original =
+        SubmittedMail { language, ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail) };
     original.requested.days = wishes.days;
     Ok(original)
 }
@@ -119,10 +120,14 @@ pub(super) fn from_fields(
     owner: &Owner,
     texts: &Catalog,
     attempt: &RequestSeed,
-) -> Result<Original, Problem> {
+) -> Result<SubmittedMail, Problem> {
     let (requested, language) = (new.requested()?, language(texts, new.language.take())?);
     let ComposedMail { sender, recipient, mail } = new.compose(attempt)?;
-    Ok(Original { language, requested, ..Original::new(own_sender(owner, sender)?, recipient, mail) })
+    Ok(SubmittedMail {
+        language,
+        requested,
+        ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail)
+    })
 }
 
 fn language(texts: &Catalog, code: Option<String>) -> Result<Option<String>, Problem> {

@@ -38,7 +38,7 @@ pub use refusal::{Refusal, Status};
 
 /// A mail that a customer wants certified, for one recipient.
 #[derive(Debug)]
-pub struct Original<M = Spool> {
+pub struct SubmittedMail<M = Spool> {
     /// Who sends it. That it is this customer is known already: by the login in Postfix, or by a program's key.
     pub sender: Address,
     /// Who is to receive it.
@@ -55,7 +55,7 @@ pub struct Original<M = Spool> {
     pub max_bytes: Option<u64>,
 }
 
-impl<M> Original<M> {
+impl<M> SubmittedMail<M> {
     /// A mail of which nothing else is said.
     pub fn new(sender: Address, recipient: Address, mail: M) -> Self {
         Self {
@@ -76,7 +76,10 @@ impl<M> Original<M> {
 ///
 /// A [`Refusal`], with words for its sender. After one that [is temporary](Refusal::is_temporary) the same may be
 /// submitted again.
-pub async fn certify(gateway: &Gateway, original: Original<impl Into<Content>>) -> Result<Mail, Refusal> {
+pub async fn certify(
+    gateway: &Gateway,
+    original: SubmittedMail<impl Into<Content>>,
+) -> Result<Mail, Refusal> {
     let mut examined = examine(gateway, original).await?;
     let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
     if let Some(known) = store.mail_by_fingerprint(&fingerprint).await.context("the store")? {
@@ -100,17 +103,18 @@ pub async fn certify(gateway: &Gateway, original: Original<impl Into<Content>>) 
 }
 
 /// Whether [`certify`] would refuse this original. Nothing is stored.
-pub(crate) async fn check(gateway: &Gateway, original: Original) -> Result<(), Refusal> {
+pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<(), Refusal> {
     let mut examined = examine(gateway, original).await?;
     Box::pin(plan(gateway, &mut examined)).await.map(drop)
 }
 
 async fn examine(
     gateway: &Gateway,
-    original: Original<impl Into<Content>>,
+    original: SubmittedMail<impl Into<Content>>,
 ) -> Result<ValidatedMail, Refusal> {
-    let Original { sender, recipient, mail, language, requested, key, max_bytes } = original;
-    let original = Original { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
+    let SubmittedMail { sender, recipient, mail, language, requested, key, max_bytes } = original;
+    let original =
+        SubmittedMail { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
     let (config, texts) = (gateway.config.clone(), gateway.texts.clone());
     let examined = spawn_blocking(move || original::examine(&config, &texts, original)).await;
     examined.map_err(|error| Refusal::Later(error.into()))?

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::header::{self, Header, one_line};
 use super::options::{RequestedOptions, display_name};
-use super::{Original, Refusal};
+use super::{Refusal, SubmittedMail};
 use crate::config::Config;
 use crate::config::MAX_BYTES;
 use crate::files::Content;
@@ -41,9 +41,9 @@ pub(super) struct ValidatedMail {
 pub(super) fn examine(
     config: &Config,
     texts: &Catalog,
-    original: Original<Content>,
+    original: SubmittedMail<Content>,
 ) -> Result<ValidatedMail, Refusal> {
-    let Original { sender, recipient, mut mail, language, key, max_bytes, requested } = original;
+    let SubmittedMail { sender, recipient, mut mail, language, key, max_bytes, requested } = original;
     if !config.is_customer(&sender) {
         return Err(Refusal::NoCustomer { sender });
     }

@@ -12,7 +12,7 @@ use crate::clusters::Clusters;
 use crate::gateway::check_days;
 use crate::i18n::Catalog;
 use crate::oidc::OpenIdProvider;
-use crate::seal::Seal;
+use crate::pdf_seal::PdfSealer;
 use crate::sms::SmsService;
 
 /// A seal's certificate that expires within so many days is to be renewed.
@@ -89,7 +89,7 @@ fn texts(config: &Config) -> Vec<Finding> {
 
 async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
     let check = Check { name: "seal", subject: "" };
-    let seal = match Seal::open(settings) {
+    let seal = match PdfSealer::open(settings) {
         Ok(seal) => seal,
         Err(error) => {
             return check

@@ -1,8 +1,8 @@
 //! Classifies mail to a return path: delivery status notifications (RFC 3464, RFC 6533), free-text bounces and replies.
 //!
 //! A false failure withdraws a certified mail, whereas an unrecognised one still reaches the sender. So only what a
-//! mail system says in its own words counts, and conflicting evidence gives [`Report::Unknown`]. Time is linear in the
-//! input.
+//! mail system says in its own words counts, and conflicting evidence gives [`Classification::Unknown`]. Time is linear
+//! in the input.
 //!
 //! | module | task |
 //! |---|---|
@@ -32,7 +32,7 @@ const MAX_REASON_CHARS: usize = 500;
 
 /// What a mail to the return path says. Every string is one non-empty line of at most 500 characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Report {
+pub(crate) enum Classification {
     /// Delivery to the recipient failed permanently, or the report names nobody else. Holds the server's reason.
     Failed(String),
     /// Delivery failed for another address only: a branch of an alias, list or forward. Others may have arrived.
@@ -56,20 +56,20 @@ enum Outcome {
 }
 
 /// Classifies `mail`, which may be truncated, as a response to a mail that was sent to `recipient`.
-pub(crate) fn classify(mail: &[u8], recipient: &str) -> Report {
+pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
     let recipient = address::normalize(recipient);
     let parts = ReportParts::split(mail);
     let origin = Origin::of(&parts, &recipient);
     if origin == Origin::Correspondent {
-        return Report::AutoReply;
+        return Classification::AutoReply;
     }
     let prose = ReportText::new(&parts);
     match parts.report_type.as_deref() {
         // Sieve's `reject` sends a disposition notification (RFC 5429), which must not pass as a success.
-        Some(parts::DISPOSITION) if prose.is_sieve_rejection() => return Report::Unknown,
-        Some(parts::DISPOSITION) => return Report::Success,
-        Some(parts::FEEDBACK) => return Report::Unknown,
-        _ if origin == Origin::Uncertain => return Report::Unknown,
+        Some(parts::DISPOSITION) if prose.is_sieve_rejection() => return Classification::Unknown,
+        Some(parts::DISPOSITION) => return Classification::Success,
+        Some(parts::FEEDBACK) => return Classification::Unknown,
+        _ if origin == Origin::Uncertain => return Classification::Unknown,
         _ => {}
     }
     let entries = status::entries(&parts.status);
@@ -84,7 +84,7 @@ fn from_entries(
     parts: &ReportParts,
     prose: &ReportText,
     recipient: &str,
-) -> Option<Report> {
+) -> Option<Classification> {
     // Some servers write `Action: failed` for an attempt that they will repeat.
     let is_warning = prose.outcome() == Some(Outcome::Delayed)
         && entries.iter().all(|entry| entry.outcome() != Some(Outcome::Delayed) && entry.is_transient());
@@ -96,21 +96,21 @@ fn from_entries(
     };
     let reason = |entry: &Entry| one_line(&entry.reason(&parts.text));
     if let Some(entry) = with(Outcome::Failed).find(|entry| entry.branch(recipient).is_none()) {
-        return Some(Report::Failed(reason(entry)));
+        return Some(Classification::Failed(reason(entry)));
     }
     if let Some((entry, address)) =
         with(Outcome::Failed).find_map(|entry| Some((entry, entry.branch(recipient)?)))
     {
-        return Some(Report::BranchFailed { address: one_line(&address), reason: reason(entry) });
+        return Some(Classification::BranchFailed { address: one_line(&address), reason: reason(entry) });
     }
     if let Some(entry) = with(Outcome::Delayed).min_by_key(|entry| entry.branch(recipient).is_some()) {
-        return Some(Report::Delayed(reason(entry)));
+        return Some(Classification::Delayed(reason(entry)));
     }
-    with(Outcome::Delivered).next().map(|_| Report::Success)
+    with(Outcome::Delivered).next().map(|_| Classification::Success)
 }
 
 /// The report according to the text. Status fields without an outcome still say whom it is about.
-fn from_prose(entries: &[Entry], parts: &ReportParts, prose: &ReportText, recipient: &str) -> Report {
+fn from_prose(entries: &[Entry], parts: &ReportParts, prose: &ReportText, recipient: &str) -> Classification {
     let reason = |address: &str| one_line(&details::reason(&parts.text, address, &parts.subject));
     match prose.outcome() {
         Some(Outcome::Failed) => {
@@ -122,14 +122,14 @@ fn from_prose(entries: &[Entry], parts: &ReportParts, prose: &ReportText, recipi
             };
             match branch {
                 Some(address) => {
-                    Report::BranchFailed { reason: reason(&address), address: one_line(&address) }
+                    Classification::BranchFailed { reason: reason(&address), address: one_line(&address) }
                 }
-                None => Report::Failed(reason(recipient)),
+                None => Classification::Failed(reason(recipient)),
             }
         }
-        Some(Outcome::Delayed) => Report::Delayed(reason(recipient)),
-        Some(Outcome::Delivered) => Report::Success,
-        None => Report::Unknown,
+        Some(Outcome::Delayed) => Classification::Delayed(reason(recipient)),
+        Some(Outcome::Delivered) => Classification::Success,
+        None => Classification::Unknown,
     }
 }
 

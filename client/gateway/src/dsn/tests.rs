@@ -1,7 +1,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{Report, classify};
+use super::{Classification, classify};
 
 const BEN: &str = "ben@example.net";
 const DAEMON: &str = "MAILER-DAEMON@mx.example.net";
@@ -26,18 +26,18 @@ fn failure_of(address: &str) -> String {
 }
 
 /// Classifies with both kinds of line ending, which must agree.
-fn report(mail: &str) -> Report {
+fn report(mail: &str) -> Classification {
     let report = classify(mail.as_bytes(), BEN);
     assert_eq!(classify(mail.replace('\n', "\r\n").as_bytes(), BEN), report, "{mail}");
     report
 }
 
-fn failed(reason: &str) -> Report {
-    Report::Failed(reason.to_owned())
+fn failed(reason: &str) -> Classification {
+    Classification::Failed(reason.to_owned())
 }
 
-fn branch(address: &str, reason: &str) -> Report {
-    Report::BranchFailed { address: address.to_owned(), reason: reason.to_owned() }
+fn branch(address: &str, reason: &str) -> Classification {
+    Classification::BranchFailed { address: address.to_owned(), reason: reason.to_owned() }
 }
 
 #[test]
@@ -54,12 +54,12 @@ fn action_decides_before_the_status_code() {
         ("Action: expired\nStatus: 5.4.7", failed("status 5.4.7")),
         ("Status: 5.1.1", failed("status 5.1.1")),
         ("\nAction: failed", failed("no reason was given")),
-        ("Action: delayed\nStatus: 5.0.0", Report::Delayed("status 5.0.0".to_owned())),
-        ("Action: delivered", Report::Success),
-        ("Action: relayed", Report::Success),
-        ("Action: expanded", Report::Success),
-        ("Status: 4.4.1", Report::Unknown),
-        ("Action: pondered", Report::Unknown),
+        ("Action: delayed\nStatus: 5.0.0", Classification::Delayed("status 5.0.0".to_owned())),
+        ("Action: delivered", Classification::Success),
+        ("Action: relayed", Classification::Success),
+        ("Action: expanded", Classification::Success),
+        ("Status: 4.4.1", Classification::Unknown),
+        ("Action: pondered", Classification::Unknown),
     ] {
         assert_eq!(report(&dsn(&format!("Final-Recipient: rfc822; {BEN}\n{fields}"))), expected, "{fields}");
     }
@@ -69,7 +69,7 @@ fn action_decides_before_the_status_code() {
 fn failed_attempt_with_retry_is_a_delay() {
     let mail = dsn("Final-Recipient: rfc822; ben@example.net\nAction: failed\nStatus: 4.4.1");
     let mail = mail.replace("About your mail.", "The server will keep trying.");
-    assert_eq!(report(&mail), Report::Delayed("status 4.4.1".to_owned()));
+    assert_eq!(report(&mail), Classification::Delayed("status 4.4.1".to_owned()));
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn free_text_warnings_are_delays() {
         ("Hinweis", "Die Nachricht konnte noch nicht zugestellt werden."),
     ] {
         let mail = plain(DAEMON, subject, &format!("{text}\n\n452 mailbox full"));
-        assert_eq!(report(&mail), Report::Delayed("452 mailbox full".to_owned()), "{text}");
+        assert_eq!(report(&mail), Classification::Delayed("452 mailbox full".to_owned()), "{text}");
     }
 }
 
@@ -219,7 +219,7 @@ fn doubtful_reports_are_unknown() {
         ("postmaster@example.net", "A question", "Why was my parcel not delivered?"),
         ("carl@example.net", "Undeliverable", "Your mail could not be delivered."),
     ] {
-        assert_eq!(report(&plain(from, subject, text)), Report::Unknown, "{text}");
+        assert_eq!(report(&plain(from, subject, text)), Classification::Unknown, "{text}");
     }
 }
 
@@ -236,7 +236,7 @@ fn returned_original_never_counts() {
         plain(DAEMON, "Notice", &format!("Hello\n\nReceived: by mx\n{original}")),
         plain(DAEMON, "Notice", "> This is a permanent error."),
     ] {
-        assert_eq!(report(&mail), Report::Unknown, "{mail}");
+        assert_eq!(report(&mail), Classification::Unknown, "{mail}");
     }
 }
 
@@ -253,25 +253,25 @@ fn replies_about_bounces_are_no_failures() {
         (DAEMON, "Automatic reply: Certified mail"),
         (DAEMON, "Notice\nX-Autoreply: yes"),
     ] {
-        assert_eq!(report(&plain(from, subject, &quoted)), Report::AutoReply, "{from} {subject}");
+        assert_eq!(report(&plain(from, subject, &quoted)), Classification::AutoReply, "{from} {subject}");
     }
     let attached = format!(
         "From: carl@example.net\nSubject: Look\nContent-Type: multipart/mixed; boundary=X\n\n\
          --X\nContent-Type: message/rfc822\n\n{}\n--X--\n",
         failure_of(BEN)
     );
-    assert_eq!(report(&attached), Report::AutoReply);
+    assert_eq!(report(&attached), Classification::AutoReply);
 }
 
 #[test]
 fn other_report_types_are_no_failures() {
     let of_type = |kind| failure_of(BEN).replace("delivery-status", kind);
-    assert_eq!(report(&of_type("disposition-notification")), Report::Success);
-    assert_eq!(report(&of_type("feedback-report")), Report::Unknown);
+    assert_eq!(report(&of_type("disposition-notification")), Classification::Success);
+    assert_eq!(report(&of_type("feedback-report")), Classification::Unknown);
     let rejected =
         of_type("disposition-notification").replace("About your mail", "It was automatically rejected");
-    assert_eq!(report(&rejected), Report::Unknown);
-    assert_eq!(report(&plain(DAEMON, "Notice", "It was successfully delivered.")), Report::Success);
+    assert_eq!(report(&rejected), Classification::Unknown);
+    assert_eq!(report(&plain(DAEMON, "Notice", "It was successfully delivered.")), Classification::Success);
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn truncated_delay_never_becomes_a_failure() {
     let mail = dsn("Final-Recipient: rfc822; bén@example.net\nStatus: 4.2.2\nAction: delayed");
     for end in 0..=mail.len() {
         let report = classify(&mail.as_bytes()[..end], BEN);
-        assert!(!matches!(report, Report::Failed(_) | Report::BranchFailed { .. }), "{end}");
+        assert!(!matches!(report, Classification::Failed(_) | Classification::BranchFailed { .. }), "{end}");
     }
 }
 
@@ -296,6 +296,6 @@ fn truncated_delay_never_becomes_a_failure() {
 fn deep_nesting_does_not_overflow_the_stack() {
     for level in ["Content-Type: message/rfc822\n\n", "Content-Type: multipart/mixed; boundary=B\n\n--B\n"] {
         let mail = format!("From: {DAEMON}\n{}", level.repeat(20_000));
-        assert_eq!(classify(mail.as_bytes(), BEN), Report::Unknown);
+        assert_eq!(classify(mail.as_bytes(), BEN), Classification::Unknown);
     }
 }

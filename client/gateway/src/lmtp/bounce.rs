@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::reply::Reply;
 use crate::config::Config;
 use crate::files::Content;
-use crate::model::{Report, Stage, Step};
+use crate::model::{DeliveryReport, Stage, Step};
 use crate::smtp::ReturnPath;
 use crate::{Gateway, dsn, metrics};
 
@@ -63,7 +63,7 @@ async fn about_invitation(gateway: &Gateway, id: &str, report: Content) -> anyho
     // Whoever has answered had the invitation, and a withdrawn mail needs none.
     let is_moot = |stage: Stage| stage.is_end() && stage != Stage::Expired;
     let (report, original) = match class {
-        dsn::Report::Failed(reason) => {
+        dsn::Classification::Failed(reason) => {
             if store.mark_undeliverable(id, &reason).await? {
                 tracing::info!(mail = id, reason, "a mail could not be delivered");
                 return Ok(true);
@@ -71,17 +71,19 @@ async fn about_invitation(gateway: &Gateway, id: &str, report: Content) -> anyho
             if !mail.detail.is_empty() {
                 return Ok(false);
             }
-            (Report::FailedLate(reason), None)
+            (DeliveryReport::FailedLate(reason), None)
         }
-        dsn::Report::BranchFailed { address, reason } => (Report::BranchFailed { address, reason }, None),
-        dsn::Report::Delayed(_) if is_moot(mail.stage) => return Ok(false),
-        dsn::Report::Delayed(reason) => (Report::Delayed(reason), None),
-        dsn::Report::Success => return Ok(false),
-        dsn::Report::AutoReply => (Report::AutoReply, Some(text)),
-        dsn::Report::Unknown => (Report::Unknown, Some(text)),
+        dsn::Classification::BranchFailed { address, reason } => {
+            (DeliveryReport::BranchFailed { address, reason }, None)
+        }
+        dsn::Classification::Delayed(_) if is_moot(mail.stage) => return Ok(false),
+        dsn::Classification::Delayed(reason) => (DeliveryReport::Delayed(reason), None),
+        dsn::Classification::Success => return Ok(false),
+        dsn::Classification::AutoReply => (DeliveryReport::AutoReply, Some(text)),
+        dsn::Classification::Unknown => (DeliveryReport::Unknown, Some(text)),
     };
     let is_new = store.add_report(id, &report, original.as_deref()).await?;
-    if let (true, Report::Delayed(reason)) = (is_new, &report) {
+    if let (true, DeliveryReport::Delayed(reason)) = (is_new, &report) {
         store.record(&mail.exchange, Step::Delayed, reason).await?;
     }
     Ok(is_new)
@@ -89,7 +91,8 @@ async fn about_invitation(gateway: &Gateway, id: &str, report: Content) -> anyho
 
 async fn about_code(gateway: &Gateway, id: &str, report: Content) -> anyhow::Result<bool> {
     let (class, _) = classify(report, String::new()).await?;
-    let is_failure = matches!(class, dsn::Report::Failed(_) | dsn::Report::BranchFailed { .. });
+    let is_failure =
+        matches!(class, dsn::Classification::Failed(_) | dsn::Classification::BranchFailed { .. });
     let is_noted = is_failure && gateway.store.mark_code_bounced(id).await?;
     if is_noted {
         metrics::code_bounced();
@@ -98,7 +101,7 @@ async fn about_code(gateway: &Gateway, id: &str, report: Content) -> anyhow::Res
 }
 
 /// Also returns the part of the report that was read.
-async fn classify(mut report: Content, recipient: String) -> anyhow::Result<(dsn::Report, Vec<u8>)> {
+async fn classify(mut report: Content, recipient: String) -> anyhow::Result<(dsn::Classification, Vec<u8>)> {
     let work = move || {
         let mut text = Vec::new();
         report.rewind()?;

@@ -4,7 +4,7 @@ use fairpost::{Address, address};
 
 use super::reply::Reply;
 use crate::Gateway;
-use crate::certify::{Original, Refusal, Status, certify};
+use crate::certify::{Refusal, Status, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::Content;
 
@@ -14,7 +14,7 @@ pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: Content)
         Ok(people) => people,
         Err(refusal) => return refusal.into(),
     };
-    let original = Original::new(sender, recipient, mail);
+    let original = SubmittedMail::new(sender, recipient, mail);
     match certify(gateway, original).await {
         Ok(mail) => Reply::new(250, "2.0.0", format!("certified as {}", mail.id)),
         Err(refusal) => refusal.into(),

@@ -19,7 +19,7 @@ pub use mail::{Delivery, Mail, Stage, opening_file, sealed_file};
 pub use options::{Delay, Factor, MAX_REMINDERS, MailOptions};
 pub(crate) use options::{is_same_passphrase, normalize_passphrase};
 pub use owner::{Key, Owner};
-pub use report::Report;
+pub use report::DeliveryReport;
 pub use task::{Progress, Task};
 pub(crate) use text::display_line;
 pub use timeline::{Step, TimelineEntry};

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 /// What has happened to a mail on its way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Report {
+pub enum DeliveryReport {
     /// A mail server is still trying to deliver the invitation, and gives this reason.
     Delayed(String),
     /// A mail server gave up for this reason, after the mail had reached its end.
@@ -26,7 +26,7 @@ pub enum Report {
     CertificateRejected,
 }
 
-impl Report {
+impl DeliveryReport {
     /// Its name in the database.
     pub const fn kind(&self) -> &'static str {
         match self {

@@ -46,7 +46,7 @@ pub enum Task {
         mail: String,
         stage: Stage,
     },
-    /// Pass a [report](super::Report) about a mail on to its sender.
+    /// Pass a [report](super::DeliveryReport) about a mail on to its sender.
     Report {
         /// The mail's id.
         mail: String,

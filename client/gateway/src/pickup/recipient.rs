@@ -29,7 +29,7 @@ use super::Pickup;
 use super::backends::{Request, VerdictError};
 use crate::metrics::{self, PickupEvent};
 use crate::model::Delivery;
-use crate::model::Report;
+use crate::model::DeliveryReport;
 
 /// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
 /// than any grace.
@@ -110,7 +110,7 @@ async fn decide(
             );
             let store = &pickup.gateway.store;
             if let Some(sent) = store.mail_by_exchange(&delivery.exchange).await? {
-                store.add_report(&sent.id, &Report::CertificateRejected, None).await?;
+                store.add_report(&sent.id, &DeliveryReport::CertificateRejected, None).await?;
             }
             return Ok(DecisionOutcome::CertificateRejected);
         }

@@ -9,7 +9,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::*;
 use crate::Gateway;
-use crate::certify::{Original, certify};
+use crate::certify::{SubmittedMail, certify};
 use crate::model::Stage;
 use crate::queue;
 use crate::testing::Provider;
@@ -199,7 +199,7 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
     );
     let gateway = Gateway::open(provider.config(&more)).await.unwrap();
     let working = tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
-    let original = Original {
+    let original = SubmittedMail {
         sender: Address::parse("anna@example.org").unwrap(),
         recipient: ben(),
         mail: mail("From: anna@example.org\r\nSubject: Secret\r\n\r\nHello\r\n"),

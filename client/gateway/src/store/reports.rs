@@ -4,7 +4,7 @@ use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
 use super::{Error, Result, Store, tasks};
-use crate::model::{Report, Task};
+use crate::model::{DeliveryReport, Task};
 
 /// So many reports of one kind are kept for a mail: whoever knows its bounce address must not flood its sender.
 const MAX_PER_KIND: i64 = 20;
@@ -16,7 +16,12 @@ impl Store {
     /// # Errors
     ///
     /// When the database can't be written.
-    pub async fn add_report(&self, mail: &str, report: &Report, original: Option<&[u8]>) -> Result<bool> {
+    pub async fn add_report(
+        &self,
+        mail: &str,
+        report: &DeliveryReport,
+        original: Option<&[u8]>,
+    ) -> Result<bool> {
         let id = report.id(original);
         let content = serde_json::to_vec(report).map_err(|error| Error::Encode(error.into()))?;
         let insert = "INSERT INTO reports (mail, id, kind, content, original) SELECT $1, $2, $3, $4, $5 \
@@ -40,7 +45,11 @@ impl Store {
     }
 
     /// A report, and the mail that brought it if that was kept.
-    pub(crate) async fn report(&self, mail: &str, id: &str) -> Result<Option<(Report, Option<Vec<u8>>)>> {
+    pub(crate) async fn report(
+        &self,
+        mail: &str,
+        id: &str,
+    ) -> Result<Option<(DeliveryReport, Option<Vec<u8>>)>> {
         let query = sqlx::query("SELECT content, original FROM reports WHERE mail = $1 AND id = $2");
         let Some(row) = self.database.fetch_optional(query.bind(mail).bind(id)).await? else {
             return Ok(None);
@@ -50,12 +59,12 @@ impl Store {
     }
 
     /// All reports about a mail.
-    pub(crate) async fn reports(&self, mail: &str) -> Result<Vec<Report>> {
+    pub(crate) async fn reports(&self, mail: &str) -> Result<Vec<DeliveryReport>> {
         let query = sqlx::query("SELECT content FROM reports WHERE mail = $1 ORDER BY kind, id").bind(mail);
         self.database.fetch_all(query).await?.iter().map(|row| self.read_report(row)).collect()
     }
 
-    fn read_report(&self, row: &AnyRow) -> Result<Report> {
+    fn read_report(&self, row: &AnyRow) -> Result<DeliveryReport> {
         let content = self.decrypt(&row.try_get::<Vec<u8>, _>("content")?)?;
         serde_json::from_slice(&content).map_err(|error| Error::Decode(error.into()))
     }

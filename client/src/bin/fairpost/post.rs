@@ -7,7 +7,7 @@ use fairpost::certificate::Certificate;
 use fairpost::identity::Identity;
 use fairpost::secret_file::Destination;
 use fairpost::{Client, PostingProof, SealedMail, Trust, client};
-use fairpost_proto::posting::Posted;
+use fairpost_proto::posting::VerifiedPosting;
 use serde::Serialize;
 
 use crate::exit::Exit;
@@ -73,13 +73,13 @@ async fn prove(
     client: &Client,
     identity: &Identity,
     mail: &SealedMail,
-) -> anyhow::Result<(PostingProof, Posted)> {
+) -> anyhow::Result<(PostingProof, VerifiedPosting)> {
     let proof = client.post(identity, mail).await?;
     let posted = proof.verify(client.trust())?;
     Ok((proof, posted))
 }
 
-fn tell(posted: &Posted) {
+fn tell(posted: &VerifiedPosting) {
     say!("Posted by {}, confirmed by {}.", posted.time, names(&posted.witnesses));
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct PostingReport {
 }
 
 impl PostingReport {
-    pub(crate) fn new(posted: Option<&Posted>) -> Self {
+    pub(crate) fn new(posted: Option<&VerifiedPosting>) -> Self {
         Self {
             version: VERSION,
             valid: posted.is_some(),

@@ -18,7 +18,7 @@ use fairpost_proto::ids::Verdict;
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::sealed;
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 use fairpost_proto::verify::{self, Opening, Report};
 use serde::Serialize;
 
@@ -150,7 +150,7 @@ impl Verify {
     fn committed_mail(
         &self,
         evidence: &Evidence,
-        terms: &Terms,
+        terms: &ExchangeTerms,
         annex: &mut ExtraChecks,
     ) -> anyhow::Result<Option<Spool>> {
         let opening = match (&self.opening, &evidence.opening) {

@@ -6,7 +6,7 @@ use fairpost::certificate::{self, Certificate};
 use fairpost::seal::{self, To};
 use fairpost::{Identity, Protocol, SealedMail, Verdict, opening};
 use fairpost_proto::ids::Digest;
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 
 use super::{Case, LETTER, assert_has, attached, replaced};
 
@@ -28,8 +28,11 @@ fn openings_match_their_vectors() {
     for vector in vectors {
         let (bytes, mut mail) =
             (|field: &str| hex::decode(vector[field].as_str().unwrap()).unwrap(), Vec::new());
-        match opening::check(&Terms::parse(&bytes("terms")).unwrap(), bytes("opening").as_slice(), &mut mail)
-        {
+        match opening::check(
+            &ExchangeTerms::parse(&bytes("terms")).unwrap(),
+            bytes("opening").as_slice(),
+            &mut mail,
+        ) {
             Ok(_) => assert!(vector["valid"] == true && mail == bytes("mail"), "{vector}"),
             Err(error) => assert_has(&error.to_string(), &[vector["error"].as_str().unwrap()]),
         }

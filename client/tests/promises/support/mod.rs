@@ -203,17 +203,17 @@ impl World {
 
     /// The same, with the two copies of the lock that CMP2 has for these.
     pub fn garbage_for(&self, protocol: Protocol, copies: [&Identity; 2]) -> Vec<u8> {
-        use fairpost_proto::sealed::{self, Access, Salt, Sealing};
+        use fairpost_proto::sealed::{self, DecryptionPolicy, Salt, SealParameters};
         let (made, _) = self.seal(protocol);
         let [recipient, sender] = copies.map(|identity| identity.sealing_key().public());
         let access = match protocol {
-            Protocol::Cmp1 => Access::Cmp1,
-            Protocol::Cmp2 => Access::Cmp2 { recipient, sender },
+            Protocol::Cmp1 => DecryptionPolicy::Cmp1,
+            Protocol::Cmp2 => DecryptionPolicy::Cmp2 { recipient, sender },
         };
         let (cluster, key, exchange) = (self.trust.cluster(), self.trust.public_key(), made.exchange);
         let mut body = Vec::new();
         let salt = Salt::generate(&mut OsRng);
-        let sealing = Sealing { cluster, key, exchange, access };
+        let sealing = SealParameters { cluster, key, exchange, access };
         let digest = sealed::seal(&sealing, &salt, &b"something else"[..], &mut body).unwrap().digest;
         let nro = self.sender.sign(Nro { terms: made.terms, sealed: digest }).unwrap();
         let mut container = Vec::new();

@@ -13,7 +13,7 @@ use tracing::warn;
 use super::{Setting, Tasks};
 use crate::api::raft::{RaftTransport, connections};
 use crate::ceremony::Paths;
-use crate::consensus::{self, Electorate, purge, sequencer};
+use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::contact::RequestCoordinator;
 use crate::contact::leader_probes::{self, LeaderProbes};
 use crate::contact::progress_timers::Timers;
@@ -206,7 +206,7 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeySource) -> Result<Sto
     if witness.rolled_back()?.is_some() {
         log.mark_rolled_back();
     }
-    let voters = Electorate::new(view, Arc::clone(identity)).members();
+    let voters = VoterSet::new(view, Arc::clone(identity)).members();
     let era = apply_log_reset::resume(&apply_log_reset::ResetContext {
         view,
         ledger,
@@ -232,7 +232,7 @@ async fn start_raft(
     peers: &MemberClients,
 ) -> Result<consensus::Handle, Error> {
     let (host, view) = (setting.host, setting.trust.view());
-    let electorate = Electorate::new(view, Arc::clone(&host.succession.identity));
+    let electorate = VoterSet::new(view, Arc::clone(&host.succession.identity));
     let voters = electorate.members();
     let transport = RaftTransport::new(raft_group(view), peers.consensus())
         .for_epoch(view.epoch())

@@ -16,7 +16,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;
 use serde::Serialize;
 
-use super::Answer;
+use super::StatusResponse;
 use super::alarms::{Finding, Kind};
 
 /// So many are looked at of one member: an honest one has no more.
@@ -58,7 +58,11 @@ pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> V
 }
 
 /// The acknowledgements that count now: of each kind and member the one that lasts longest.
-pub(super) fn standing(view: &View, answers: &[(&str, &Answer)], now: Timestamp) -> Vec<Acknowledgement> {
+pub(super) fn standing(
+    view: &View,
+    answers: &[(&str, &StatusResponse)],
+    now: Timestamp,
+) -> Vec<Acknowledgement> {
     let mut told: BTreeMap<(u64, Acknowledgement), usize> = BTreeMap::new();
     for (_, answer) in answers {
         let known = answer.status.acknowledged.iter().take(MOST).filter_map(|known| {
@@ -90,13 +94,13 @@ mod tests {
     use fairpost_api::v1;
 
     use super::super::tests::{NOW, answer, down, report, view, well};
-    use super::super::{Probe, State};
+    use super::super::{ClusterHealth, StatusQuery};
     use super::*;
 
     const LATER: u64 = NOW.millis() + 1000;
 
     /// Has these members tell that operators know of an alarm.
-    fn tell(probes: &mut [Probe], places: &[usize], member: &str, alarm: &str, until_millis: u64) {
+    fn tell(probes: &mut [StatusQuery], places: &[usize], member: &str, alarm: &str, until_millis: u64) {
         for place in places {
             let (member, alarm, by) = (member.into(), alarm.into(), vec![7; 32]);
             let known =
@@ -112,7 +116,7 @@ mod tests {
         assert!(!report(&view, &probes).is_acknowledged());
         tell(&mut probes, &[0, 1, 2], "n4", "no-answer", LATER);
         let known = report(&view, &probes);
-        assert_eq!((known.state, known.is_acknowledged()), (State::Degraded, true));
+        assert_eq!((known.state, known.is_acknowledged()), (ClusterHealth::Degraded, true));
         assert_eq!(known.acknowledged[0].comment, "gone for good");
         assert!(known.alarm_details[0].acknowledged_until.is_some());
 
@@ -122,7 +126,7 @@ mod tests {
         assert!(!report(&view, &probes).is_acknowledged());
         let mut back = well();
         tell(&mut back, &[0, 1, 2], "n4", "no-answer", LATER);
-        assert_eq!(report(&view, &back).state, State::Fine);
+        assert_eq!(report(&view, &back).state, ClusterHealth::Fine);
         answer(&mut back, 3).status.share = v1::ShareState::Closed.into();
         assert!(!report(&view, &back).is_acknowledged());
     }
@@ -136,7 +140,7 @@ mod tests {
             tell(&mut probes, &[0, 1], member, "no-answer", LATER);
         }
         let report = report(&view, &probes);
-        assert_eq!((report.state, report.is_acknowledged()), (State::NoQuorum, false));
+        assert_eq!((report.state, report.is_acknowledged()), (ClusterHealth::NoQuorum, false));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use fairpost_proto::chain::Anchor;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::view::View;
 
-use super::{Answer, Node, Share, expiry};
+use super::{KeyShareStatus, MemberStatus, StatusResponse, expiry};
 use crate::host::usage::{FreeSpaceLevel, ROOMY};
 
 pub use kind::Kind;
@@ -33,7 +33,12 @@ fn whole(kind: Kind) -> impl Fn(String) -> Finding {
 }
 
 /// All of it: the nodes first, then what shows only when they are compared.
-pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now: Timestamp) -> Vec<Finding> {
+pub(super) fn all(
+    view: &View,
+    nodes: &[MemberStatus],
+    answers: &[(&str, &StatusResponse)],
+    now: Timestamp,
+) -> Vec<Finding> {
     let ailing = nodes.iter().filter_map(|node| Some((node, node_problem(node)?)));
     let disks = nodes.iter().filter_map(|node| Some((node.name.as_str(), disk(node)?)));
     let mut alarms = Vec::new();
@@ -53,19 +58,19 @@ pub(super) fn all(view: &View, nodes: &[Node], answers: &[(&str, &Answer)], now:
 }
 
 /// What is wrong with one node, as the alarm that says it.
-pub fn node_problem(node: &Node) -> Option<String> {
+pub fn node_problem(node: &MemberStatus) -> Option<String> {
     let name = &node.name;
     if let Some(error) = &node.error {
         return Some(format!("{name} does not answer: {error}"));
     }
     let because = node.not_ready_because.as_deref();
     match node.share {
-        Some(Share::Bad) => {
+        Some(KeyShareStatus::Bad) => {
             return Some(format!(
                 "{name}: its key share does not match the cluster's key; restore its share file"
             ));
         }
-        Some(Share::Closed) => {
+        Some(KeyShareStatus::Closed) => {
             let because = because.map(|because| format!(": {because}")).unwrap_or_default();
             return Some(format!("{name}: its key share is unavailable, so it does not sign{because}"));
         }
@@ -76,7 +81,7 @@ pub fn node_problem(node: &Node) -> Option<String> {
 }
 
 /// That a node's disk will soon be full, or is.
-fn disk(node: &Node) -> Option<String> {
+fn disk(node: &MemberStatus) -> Option<String> {
     match node.disk_full_in_seconds {
         Some(0) => {
             return Some(format!(
@@ -102,7 +107,10 @@ fn disk(node: &Node) -> Option<String> {
     })
 }
 
-fn epochs<'a>(view: &View, answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a str, String)> {
+fn epochs<'a>(
+    view: &View,
+    answers: &[(&'a str, &StatusResponse)],
+) -> impl Iterator<Item = (&'a str, String)> {
     let expected = view.epoch();
     let other = answers.iter().filter(move |(_, answer)| answer.status.epoch != expected);
     other.map(move |(name, answer)| {
@@ -112,7 +120,7 @@ fn epochs<'a>(view: &View, answers: &[(&'a str, &Answer)]) -> impl Iterator<Item
 }
 
 /// Who has signed what comes after its epoch, while too few others have.
-fn half_ended<'a>(answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a str, String)> {
+fn half_ended<'a>(answers: &[(&'a str, &StatusResponse)]) -> impl Iterator<Item = (&'a str, String)> {
     answers.iter().filter_map(|(name, answer)| {
         let next = answer.status.next_epoch.filter(|next| !next.is_agreed)?;
         let from = Timestamp::from_millis(next.from_millis)?;
@@ -125,8 +133,11 @@ fn half_ended<'a>(answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a s
 }
 
 /// Who still has its share of the epoch before long after that has ended: each one that is left is a part of the key.
-fn unerased<'a>(answers: &[(&'a str, &Answer)], now: Timestamp) -> impl Iterator<Item = (&'a str, String)> {
-    answers.iter().filter_map(move |(name, Answer { status, .. })| {
+fn unerased<'a>(
+    answers: &[(&'a str, &StatusResponse)],
+    now: Timestamp,
+) -> impl Iterator<Item = (&'a str, String)> {
+    answers.iter().filter_map(move |(name, StatusResponse { status, .. })| {
         let own = status
             .next_epoch
             .filter(|next| next.is_agreed && !next.is_share_erased)
@@ -146,7 +157,7 @@ fn has_engine_before(history: &fairpost_api::v1::Holdings) -> bool {
 /// How long the hand-over to the next epoch may take.
 const ERASED_WITHIN: fairpost_proto::ids::Span = fairpost_proto::ids::Span::from_seconds(900);
 
-fn leaders(answers: &[(&str, &Answer)]) -> impl Iterator<Item = String> {
+fn leaders(answers: &[(&str, &StatusResponse)]) -> impl Iterator<Item = String> {
     let mut terms: BTreeMap<u64, Vec<&str>> = BTreeMap::new();
     for (name, answer) in answers.iter().filter(|(_, answer)| answer.status.role == "leader") {
         terms.entry(answer.status.term).or_default().push(name);
@@ -156,10 +167,12 @@ fn leaders(answers: &[(&str, &Answer)]) -> impl Iterator<Item = String> {
 }
 
 /// Two clocks that differ by more than the skew, however long the answers took. If enough others agree, the one that is wrong is named.
-fn clocks(view: &View, answers: &[(&str, &Answer)]) -> Option<String> {
+fn clocks(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
     let skew = view.parameters().skew;
-    let apart = |one: &Answer, other: &Answer| one.clock_offset_millis.abs_diff(other.clock_offset_millis);
-    let differ = |one: &Answer, other: &Answer| {
+    let apart = |one: &StatusResponse, other: &StatusResponse| {
+        one.clock_offset_millis.abs_diff(other.clock_offset_millis)
+    };
+    let differ = |one: &StatusResponse, other: &StatusResponse| {
         let unsure = (one.round_trip + other.round_trip).as_millis() / 2;
         u128::from(apart(one, other)) > u128::from(skew.millis()) + unsure
     };
@@ -191,7 +204,7 @@ fn clocks(view: &View, answers: &[(&str, &Answer)]) -> Option<String> {
 }
 
 /// Evidence logs of one size must have one root.
-fn forks(answers: &[(&str, &Answer)]) -> Vec<String> {
+fn forks(answers: &[(&str, &StatusResponse)]) -> Vec<String> {
     let mut roots: BTreeMap<u64, (&str, &[u8])> = BTreeMap::new();
     let mut alarms = Vec::new();
     for (name, answer) in answers {
@@ -208,7 +221,10 @@ fn forks(answers: &[(&str, &Answer)]) -> Vec<String> {
 }
 
 /// Members of the view whom somebody blames. What else a node may name is passed over.
-fn blamed<'v>(view: &'v View, answers: &[(&str, &Answer)]) -> impl Iterator<Item = (&'v str, String)> {
+fn blamed<'v>(
+    view: &'v View,
+    answers: &[(&str, &StatusResponse)],
+) -> impl Iterator<Item = (&'v str, String)> {
     let by = |name: &str| {
         let by =
             answers.iter().filter(|(_, answer)| answer.status.blamed.iter().any(|blamed| blamed == name));
@@ -225,7 +241,10 @@ fn blamed<'v>(view: &'v View, answers: &[(&str, &Answer)]) -> impl Iterator<Item
 }
 
 /// Who has applied far less than is in the logs of more than `f` others: at least one of those is honest.
-fn behind<'a>(view: &View, answers: &[(&'a str, &Answer)]) -> impl Iterator<Item = (&'a str, String)> {
+fn behind<'a>(
+    view: &View,
+    answers: &[(&'a str, &StatusResponse)],
+) -> impl Iterator<Item = (&'a str, String)> {
     let mut logs: Vec<(u32, u64)> = answers.iter().map(|(_, answer)| super::end(&answer.status)).collect();
     logs.sort_unstable_by(|one, other| other.cmp(one));
     let end = logs.get(view.quorum().f()).copied().unwrap_or_default();
@@ -235,7 +254,7 @@ fn behind<'a>(view: &View, answers: &[(&'a str, &Answer)]) -> impl Iterator<Item
 }
 
 fn certificates<'a>(
-    answers: &[(&'a str, &Answer)],
+    answers: &[(&'a str, &StatusResponse)],
     now: Timestamp,
 ) -> impl Iterator<Item = (&'a str, String)> {
     answers.iter().filter_map(move |(name, answer)| {

@@ -13,7 +13,7 @@ use fairpost_proto::view::{Member, View};
 use serde::Serialize;
 
 use super::alarms::Finding;
-use super::{Kind, Members, Probe, Report, State, acknowledged};
+use super::{ClusterHealth, Kind, QuorumStatus, Report, StatusQuery, acknowledged};
 use crate::history::holders;
 
 /// The hand-over of an epoch that has ended.
@@ -23,7 +23,7 @@ pub struct EarlierEpoch {
     /// No deadline of its exchanges is later.
     pub until: String,
     /// Of its own servers, where version 0.1.0-2 still runs them.
-    pub quorum: Option<Members>,
+    pub quorum: Option<QuorumStatus>,
     /// Whether a quorum of a later epoch decides what this one has left.
     pub is_handed_over: bool,
     /// The members that are not known to have erased their share.
@@ -61,7 +61,7 @@ struct Answers<'a> {
 impl Report {
     /// The whole report of the cluster with this trust. `before` are the answers of the epoch before, which only
     /// version 0.1.0-2 needs to be asked for.
-    pub fn of_cluster(trust: &Trust, probes: &[Probe], before: &[Probe], now: Timestamp) -> Self {
+    pub fn of_cluster(trust: &Trust, probes: &[StatusQuery], before: &[StatusQuery], now: Timestamp) -> Self {
         let (view, mut report) = (trust.view(), Self::new(trust.view(), probes, now));
         let answers = Answers::new(view, probes);
         if answers.all.is_empty() {
@@ -74,8 +74,8 @@ impl Report {
             report.history.push(history);
             report.earlier_epochs.extend(earlier);
         }
-        if !found.is_empty() && report.state == State::Fine {
-            report.state = State::Degraded;
+        if !found.is_empty() && report.state == ClusterHealth::Fine {
+            report.state = ClusterHealth::Degraded;
         }
         report.alarms.extend(found.iter().map(|(.., text)| text.clone()));
         report.alarm_details.extend(acknowledged::alarms(found, &report.acknowledged));
@@ -93,8 +93,8 @@ fn has_taken_over(status: &NodeStatus) -> bool {
 }
 
 impl<'a> Answers<'a> {
-    fn new(view: &'a View, probes: &'a [Probe]) -> Self {
-        let answer = |probe: &'a Probe| {
+    fn new(view: &'a View, probes: &'a [StatusQuery]) -> Self {
+        let answer = |probe: &'a StatusQuery| {
             Some((view.member_by_name(&probe.name)?.1, &probe.outcome.as_ref().ok()?.status))
         };
         Self { view, all: probes.iter().filter_map(answer).collect() }
@@ -147,7 +147,7 @@ impl<'a> Answers<'a> {
     }
 
     /// None for an epoch that was lost, or of whose end nothing was recorded.
-    fn hand_over(&self, past: &View, before: &[Probe], now: Timestamp) -> Option<EarlierEpoch> {
+    fn hand_over(&self, past: &View, before: &[StatusQuery], now: Timestamp) -> Option<EarlierEpoch> {
         let (epoch, quorum) = (past.epoch(), self.view.quorum());
         let is_last = epoch + 1 == self.view.epoch();
         let old = if is_last { Answers::new(past, before).all } else { Vec::new() };
@@ -228,7 +228,7 @@ mod tests {
     use HoldingState::{Archived, Fetching, HandingOver, InLedger, Missing, Partial};
 
     /// The report of epoch 1, whose members say this of epoch 0; `change` comes last.
-    fn report(states: [HoldingState; 4], change: impl FnOnce(&mut Vec<Probe>)) -> Report {
+    fn report(states: [HoldingState; 4], change: impl FnOnce(&mut Vec<StatusQuery>)) -> Report {
         let mut probes = well();
         for (place, state) in states.into_iter().enumerate() {
             let holding = Holding { state: state.into(), erased: vec![0, 1, 2], ..Holding::default() };
@@ -255,7 +255,7 @@ mod tests {
             [[Archived, Archived, Fetching, Fetching], [HandingOver, HandingOver, HandingOver, Missing]]
         {
             let early = report(states, |_| ());
-            assert_eq!((alarms(&early), early.state), (vec!["history"], State::Degraded));
+            assert_eq!((alarms(&early), early.state), (vec!["history"], ClusterHealth::Degraded));
         }
         let late = report([Archived; 4], |probes| {
             answer(probes, 2).status.history.as_mut().unwrap().has_taken_over = false;

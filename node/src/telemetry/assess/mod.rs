@@ -17,13 +17,13 @@
 //!
 //! Responses are displayed but not trusted: no server's response makes another look healthier ([`Report::new`]; test
 //! `a_node_that_is_down_counts_as_down_whatever_others_say`). Text from a server is truncated and stripped of control
-//! characters ([`Answer::new`]; test `what_a_hostile_node_says_is_cut_and_cleaned`).
+//! characters ([`StatusResponse::new`]; test `what_a_hostile_node_says_is_cut_and_cleaned`).
 
 mod acknowledged;
 mod alarms;
-mod answer;
 mod history;
 mod reconfiguration;
+mod response;
 
 use std::collections::BTreeMap;
 
@@ -34,10 +34,10 @@ use serde::Serialize;
 
 pub use acknowledged::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{Kind, authority, node_problem};
-pub(super) use answer::clean;
-pub use answer::{Answer, Probe, explain};
 pub use history::{EarlierEpoch, EpochHistory, FetchProgress};
 pub use reconfiguration::ChangeUnderWay;
+pub(super) use response::clean;
+pub use response::{StatusQuery, StatusResponse, explain};
 
 const VERSION: u32 = 1;
 /// Roles in which a node's Raft runs and votes in elections.
@@ -61,8 +61,8 @@ pub struct Report {
     pub earlier_epochs: Vec<EarlierEpoch>,
     /// Who holds each of the epochs before it, the latest first.
     pub history: Vec<EpochHistory>,
-    pub state: State,
-    pub quorum: Members,
+    pub state: ClusterHealth,
+    pub quorum: QuorumStatus,
     pub leader: Option<String>,
     /// For how many seconds the verdict has waited that waits longest for its signatures; none if none does.
     pub oldest_uncertified_seconds: Option<f64>,
@@ -72,19 +72,19 @@ pub struct Report {
     pub alarm_details: Vec<Alarm>,
     /// What operators have said that they know of.
     pub acknowledged: Vec<Acknowledgement>,
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<MemberStatus>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum State {
+pub enum ClusterHealth {
     Fine,
     Degraded,
     NoQuorum,
     Unreached,
 }
 
-impl State {
+impl ClusterHealth {
     /// The exit code of the status verbs.
     pub const fn exit_code(self) -> u8 {
         match self {
@@ -96,7 +96,7 @@ impl State {
     }
 }
 
-impl std::fmt::Display for State {
+impl std::fmt::Display for ClusterHealth {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Fine => "fine",
@@ -109,7 +109,7 @@ impl std::fmt::Display for State {
 
 /// How many members there are, and how many it takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Members {
+pub struct QuorumStatus {
     /// Members of the view, `n`.
     pub members: usize,
     /// How many may be compromised, `f`.
@@ -126,7 +126,7 @@ pub struct Members {
     pub margin: i64,
 }
 
-impl Members {
+impl QuorumStatus {
     pub fn margin_in_words(&self) -> String {
         match self.margin {
             0 => "no more may fail".into(),
@@ -138,7 +138,7 @@ impl Members {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Share {
+pub enum KeyShareStatus {
     Working,
     /// The node has none, or may not use it.
     Closed,
@@ -147,7 +147,7 @@ pub enum Share {
     Unknown,
 }
 
-impl std::fmt::Display for Share {
+impl std::fmt::Display for KeyShareStatus {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Working => "working",
@@ -160,7 +160,7 @@ impl std::fmt::Display for Share {
 
 /// A member. What only an answer can tell is absent without one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Node {
+pub struct MemberStatus {
     pub name: String,
     pub address: String,
     pub reached: bool,
@@ -185,7 +185,7 @@ pub struct Node {
     pub evidence_log_size: Option<u64>,
     /// Root of its evidence log, hexadecimal.
     pub evidence_log_root: Option<String>,
-    pub share: Option<Share>,
+    pub share: Option<KeyShareStatus>,
     pub epoch: Option<u32>,
     /// How far its clock is ahead of the clock of the machine that asks.
     pub clock_offset_seconds: Option<f64>,
@@ -203,13 +203,13 @@ pub struct Node {
 
 impl Report {
     /// What these answers of the members of `view` amount to at this time, apart from [past epochs](Self::of_cluster).
-    pub fn new(view: &View, probes: &[Probe], now: Timestamp) -> Self {
-        let answers: Vec<(&str, &Answer)> = probes
+    pub fn new(view: &View, probes: &[StatusQuery], now: Timestamp) -> Self {
+        let answers: Vec<(&str, &StatusResponse)> = probes
             .iter()
             .filter_map(|probe| probe.outcome.as_ref().ok().map(|answer| (probe.name.as_str(), answer)))
             .collect();
         let furthest = answers.iter().map(|(_, answer)| end(&answer.status)).max().unwrap_or_default();
-        let nodes: Vec<Node> = probes.iter().map(|probe| node(probe, furthest)).collect();
+        let nodes: Vec<MemberStatus> = probes.iter().map(|probe| node(probe, furthest)).collect();
         let leader = leader(view, &answers);
         let quorum = members(view, &nodes, leader.is_some());
 
@@ -221,13 +221,13 @@ impl Report {
         let alarm_details = acknowledged::alarms(found, &acknowledged);
 
         let state = if answers.is_empty() {
-            State::Unreached
+            ClusterHealth::Unreached
         } else if quorum.margin < 0 || leader.is_none() {
-            State::NoQuorum
+            ClusterHealth::NoQuorum
         } else if !alarms.is_empty() || nodes.iter().any(|node| !node.ready) {
-            State::Degraded
+            ClusterHealth::Degraded
         } else {
-            State::Fine
+            ClusterHealth::Fine
         };
         let oldest = nodes.iter().filter_map(|node| node.oldest_uncertified_seconds).max_by(f64::total_cmp);
         Self {
@@ -253,7 +253,7 @@ impl Report {
     /// Whether it is as good as it can be until somebody mends what all know of: verdicts are reached, and every alarm is acknowledged.
     pub fn is_acknowledged(&self) -> bool {
         let mut alarms = self.alarm_details.iter();
-        self.state == State::Degraded && alarms.all(|alarm| alarm.acknowledged_until.is_some())
+        self.state == ClusterHealth::Degraded && alarms.all(|alarm| alarm.acknowledged_until.is_some())
     }
 
     /// Whether all members that answered follow the same leader.
@@ -264,7 +264,7 @@ impl Report {
 }
 
 /// When the next epoch begins, if more than `f` members say the same.
-fn next_epoch(view: &View, answers: &[(&str, &Answer)]) -> Option<Timestamp> {
+fn next_epoch(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<Timestamp> {
     let agreed =
         answers.iter().filter_map(|(_, answer)| answer.status.next_epoch.filter(|next| next.is_agreed));
     let mut said: Vec<u64> = agreed.map(|next| next.from_millis).collect();
@@ -285,15 +285,16 @@ fn lag(status: &NodeStatus, (era, end): (u32, u64)) -> u64 {
 }
 
 /// What a probe tells of one member, where the furthest log that is known ends so.
-pub fn node(probe: &Probe, furthest: (u32, u64)) -> Node {
-    let known = Node { name: probe.name.clone(), address: probe.address.clone(), ..Node::default() };
+pub fn node(probe: &StatusQuery, furthest: (u32, u64)) -> MemberStatus {
+    let known =
+        MemberStatus { name: probe.name.clone(), address: probe.address.clone(), ..MemberStatus::default() };
     let answer = match &probe.outcome {
         Ok(answer) => answer,
-        Err(error) => return Node { error: Some(error.clone()), ..known },
+        Err(error) => return MemberStatus { error: Some(error.clone()), ..known },
     };
     let status = &answer.status;
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    Node {
+    MemberStatus {
         reached: true,
         ready: status.ready,
         not_ready_because: text(&status.not_ready_because),
@@ -329,16 +330,16 @@ fn expiry(status: &NodeStatus) -> Option<Timestamp> {
     status.certificate_not_after_millis.and_then(Timestamp::from_millis)
 }
 
-fn share(status: &NodeStatus) -> Share {
+fn share(status: &NodeStatus) -> KeyShareStatus {
     match status.share() {
-        ShareState::Working => Share::Working,
-        ShareState::Closed => Share::Closed,
-        ShareState::Bad => Share::Bad,
-        ShareState::Unspecified => Share::Unknown,
+        ShareState::Working => KeyShareStatus::Working,
+        ShareState::Closed => KeyShareStatus::Closed,
+        ShareState::Bad => KeyShareStatus::Bad,
+        ShareState::Unspecified => KeyShareStatus::Unknown,
     }
 }
 
-impl Node {
+impl MemberStatus {
     /// Whether its Raft runs and votes in elections.
     pub fn runs(&self) -> bool {
         self.role.as_deref().is_some_and(|role| VOTERS.contains(&role))
@@ -352,17 +353,17 @@ impl Node {
     pub fn can_sign(&self) -> bool {
         let follows = self.role.as_deref() == Some(LEARNER);
         let has_room = self.disk_full_in_seconds != Some(0);
-        (self.runs() || follows) && self.share == Some(Share::Working) && has_room
+        (self.runs() || follows) && self.share == Some(KeyShareStatus::Working) && has_room
     }
 }
 
-fn members(view: &View, nodes: &[Node], led: bool) -> Members {
+fn members(view: &View, nodes: &[MemberStatus], led: bool) -> QuorumStatus {
     let quorum = view.quorum();
     let running = nodes.iter().filter(|node| node.runs()).count();
     let usable = nodes.iter().filter(|node| node.can_sign()).count();
     let spare = |have: usize, need: usize| have as i64 - need as i64;
     let elects = spare(running, quorum.majority());
-    Members {
+    QuorumStatus {
         members: quorum.n(),
         faults: quorum.f(),
         quorum: quorum.q(),
@@ -376,9 +377,9 @@ fn members(view: &View, nodes: &[Node], led: bool) -> Members {
 
 /// The leader of the newest term in which more than `f` members name the same one: a node that is cut off goes on to higher terms by
 /// itself, and one that lies may name any.
-fn leader(view: &View, answers: &[(&str, &Answer)]) -> Option<String> {
+fn leader(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
     let mut named: BTreeMap<(u64, &str), usize> = BTreeMap::new();
-    for (name, Answer { status, .. }) in answers {
+    for (name, StatusResponse { status, .. }) in answers {
         let leader = if status.role == "leader" { *name } else { status.leader.as_str() };
         if view.member_by_name(leader).is_some() {
             *named.entry((status.term, leader)).or_default() += 1;
@@ -389,7 +390,7 @@ fn leader(view: &View, answers: &[(&str, &Answer)]) -> Option<String> {
 }
 
 /// Where too few answer: the leader of the newest term, who says so of itself, or else whom most nodes of that term follow.
-fn newest_leader(view: &View, answers: &[(&str, &Answer)]) -> Option<String> {
+fn newest_leader(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
     let term = answers.iter().map(|(_, answer)| answer.status.term).max()?;
     let newest = || answers.iter().filter(|(_, answer)| answer.status.term == term);
     if let Some((name, _)) = newest().find(|(_, answer)| answer.status.role == "leader") {

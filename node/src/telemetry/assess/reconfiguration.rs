@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use serde::Serialize;
 
-use super::Answer;
+use super::StatusResponse;
 
 /// `change apply` calls each member several times a second.
 const STALLS_AFTER: Span = Span::from_seconds(60);
@@ -22,7 +22,7 @@ pub struct ChangeUnderWay {
 }
 
 /// The one that most members name.
-pub(super) fn under_way(answers: &[(&str, &Answer)], now: Timestamp) -> Option<ChangeUnderWay> {
+pub(super) fn under_way(answers: &[(&str, &StatusResponse)], now: Timestamp) -> Option<ChangeUnderWay> {
     let mut named = BTreeMap::<Digest, (Vec<String>, u64)>::new();
     for (name, answer) in answers {
         let Some(pending) = &answer.status.pending_change else { continue };
@@ -50,12 +50,12 @@ impl ChangeUnderWay {
 mod tests {
     use fairpost_api::v1::PendingChange;
 
-    use super::super::State;
+    use super::super::ClusterHealth;
     use super::super::tests::{NOW, answer, report, view, well};
 
     #[test]
     fn a_change_alarms_once_it_has_stalled() {
-        for (seconds_ago, state) in [(5, State::Fine), (61, State::Degraded)] {
+        for (seconds_ago, state) in [(5, ClusterHealth::Fine), (61, ClusterHealth::Degraded)] {
             let mut probes = well();
             let pending =
                 PendingChange { change: vec![7; 32], last_step_millis: NOW.millis() - seconds_ago * 1000 };

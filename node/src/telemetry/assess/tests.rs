@@ -19,12 +19,12 @@ fn view_with(anchors: Vec<Anchor>) -> View {
 }
 
 /// Four nodes that are well; n2 leads.
-pub(super) fn well() -> Vec<Probe> {
+pub(super) fn well() -> Vec<StatusQuery> {
     (1..=4)
-        .map(|number| Probe {
+        .map(|number| StatusQuery {
             name: format!("n{number}"),
             address: format!("127.0.0.1:740{number}"),
-            outcome: Ok(Answer {
+            outcome: Ok(StatusResponse {
                 status: NodeStatus {
                     name: format!("n{number}"),
                     version: "0.1.0".into(),
@@ -51,24 +51,24 @@ pub(super) const NOW: Timestamp = match Timestamp::from_seconds(1_800_000_000) {
     None => Timestamp::EPOCH,
 };
 
-pub(super) fn report(view: &View, probes: &[Probe]) -> Report {
+pub(super) fn report(view: &View, probes: &[StatusQuery]) -> Report {
     Report::new(view, probes, NOW)
 }
 
-pub(super) fn answer(probes: &mut [Probe], place: usize) -> &mut Answer {
+pub(super) fn answer(probes: &mut [StatusQuery], place: usize) -> &mut StatusResponse {
     probes[place].outcome.as_mut().unwrap()
 }
 
-fn status(probes: &mut [Probe], place: usize) -> &mut NodeStatus {
+fn status(probes: &mut [StatusQuery], place: usize) -> &mut NodeStatus {
     &mut answer(probes, place).status
 }
 
-pub(super) fn down(probes: &mut [Probe], place: usize) {
+pub(super) fn down(probes: &mut [StatusQuery], place: usize) {
     probes[place].outcome = Err("connection refused".into());
 }
 
 /// The report on four nodes once this has changed.
-fn once(change: impl FnOnce(&mut [Probe])) -> Report {
+fn once(change: impl FnOnce(&mut [StatusQuery])) -> Report {
     let mut probes = well();
     change(&mut probes);
     report(&view(), &probes)
@@ -80,14 +80,17 @@ fn an_epoch_that_ends_by_halves_alarms() {
         Some(fairpost_api::v1::NextEpoch { from_millis: NOW.millis(), is_agreed, ..Default::default() })
     };
     let half = once(|probes| status(probes, 0).next_epoch = next(false));
-    assert_eq!((half.state, &half.next_epoch_from), (State::Degraded, &None));
+    assert_eq!((half.state, &half.next_epoch_from), (ClusterHealth::Degraded, &None));
     assert!(
         half.alarms[0]
             .contains("n1 has signed a reconfiguration that ends its epoch at 2027-01-15T08:00:00Z"),
         "{half:?}"
     );
     let begun = once(|probes| (0..4).for_each(|place| status(probes, place).next_epoch = next(true)));
-    assert_eq!((begun.state, begun.next_epoch_from), (State::Fine, Some("2027-01-15T08:00:00Z".into())));
+    assert_eq!(
+        (begun.state, begun.next_epoch_from),
+        (ClusterHealth::Fine, Some("2027-01-15T08:00:00Z".into()))
+    );
     // One alone may say anything.
     assert_eq!(once(|probes| status(probes, 0).next_epoch = next(true)).next_epoch_from, None);
 }
@@ -98,10 +101,10 @@ fn the_margin_counts_nodes_that_may_fail() {
     assert_eq!((fine.leader.as_deref(), fine.name.as_deref()), (Some("n2"), Some("test")));
     assert_eq!(fine.alarms, Vec::<String>::new());
     for (gone, state, margin, exit_code) in [
-        (&[][..], State::Fine, 1, 0),
-        (&[3], State::Degraded, 0, 2),
-        (&[0, 3], State::NoQuorum, -1, 3),
-        (&[0, 1, 2, 3], State::Unreached, -3, 75),
+        (&[][..], ClusterHealth::Fine, 1, 0),
+        (&[3], ClusterHealth::Degraded, 0, 2),
+        (&[0, 3], ClusterHealth::NoQuorum, -1, 3),
+        (&[0, 1, 2, 3], ClusterHealth::Unreached, -3, 75),
     ] {
         let report = once(|nodes| gone.iter().for_each(|place| down(nodes, *place)));
         assert_eq!((report.state, report.quorum.margin), (state, margin));
@@ -115,18 +118,18 @@ fn a_node_that_is_down_counts_as_down_whatever_others_say() {
     // All followers still name the dead leader.
     let report = once(|nodes| down(nodes, 1));
     assert_eq!(report.leader.as_deref(), Some("n2"));
-    assert_eq!((report.state, report.quorum.usable), (State::Degraded, 3));
+    assert_eq!((report.state, report.quorum.usable), (ClusterHealth::Degraded, 3));
 }
 
 #[test]
 fn no_leader_is_no_quorum() {
-    let leaderless = |nodes: &mut [Probe]| {
+    let leaderless = |nodes: &mut [StatusQuery]| {
         for place in 0..4 {
             let status = status(nodes, place);
             (status.role, status.leader) = ("candidate".into(), String::new());
         }
     };
-    assert_eq!(once(leaderless).state, State::NoQuorum);
+    assert_eq!(once(leaderless).state, ClusterHealth::NoQuorum);
 }
 
 #[test]
@@ -137,7 +140,7 @@ fn a_member_that_names_a_higher_term_alone_hides_no_leader() {
             (status.role, status.leader, status.term) = (role.into(), leader.into(), u64::MAX);
             status.ready = false;
         });
-        assert_eq!((report.leader.as_deref(), report.state), (Some("n2"), State::Degraded), "{role}");
+        assert_eq!((report.leader.as_deref(), report.state), (Some("n2"), ClusterHealth::Degraded), "{role}");
     }
 }
 
@@ -174,7 +177,7 @@ fn shares_that_do_not_work_eat_the_margin() {
         status.set_share(ShareState::Closed);
         (status.ready, status.not_ready_because) = (false, "it was rolled back".into());
     });
-    assert_eq!((report.state, report.quorum.running, report.quorum.usable), (State::NoQuorum, 4, 2));
+    assert_eq!((report.state, report.quorum.running, report.quorum.usable), (ClusterHealth::NoQuorum, 4, 2));
     assert!(report.alarms[0].starts_with("n1: its key share does not match"), "{:?}", report.alarms);
     assert_eq!(report.alarms[1], "n3: its key share is unavailable, so it does not sign: it was rolled back");
 }
@@ -187,7 +190,7 @@ fn who_votes_in_no_election_eats_the_margin_and_signs_as_long_as_there_is_a_lead
     assert_eq!((quorum.usable, quorum.running, quorum.margin), (4, 3, 0));
     down(&mut probes, 0);
     let led = report(&view, &probes);
-    assert_eq!((led.state, led.quorum.running, led.quorum.margin), (State::Degraded, 2, 0));
+    assert_eq!((led.state, led.quorum.running, led.quorum.margin), (ClusterHealth::Degraded, 2, 0));
     for place in 1..4 {
         let status = status(&mut probes, place);
         status.leader = String::new();
@@ -196,10 +199,10 @@ fn who_votes_in_no_election_eats_the_margin_and_signs_as_long_as_there_is_a_lead
         }
     }
     let alone = report(&view, &probes);
-    assert_eq!((alone.state, alone.quorum.margin), (State::NoQuorum, -1));
+    assert_eq!((alone.state, alone.quorum.margin), (ClusterHealth::NoQuorum, -1));
 }
 
-type Change = fn(&mut [Probe]);
+type Change = fn(&mut [StatusQuery]);
 
 #[test]
 fn what_is_wrong_with_a_node_is_said() {
@@ -288,7 +291,10 @@ fn what_is_wrong_with_a_node_is_said() {
     for (change, alarms) in cases {
         let report = once(change);
         assert_eq!(report.alarms, alarms);
-        assert_eq!(report.state, if alarms.is_empty() { State::Fine } else { State::Degraded });
+        assert_eq!(
+            report.state,
+            if alarms.is_empty() { ClusterHealth::Fine } else { ClusterHealth::Degraded }
+        );
     }
 }
 
@@ -299,7 +305,7 @@ fn logs_of_one_size_with_two_roots_are_a_fork_and_of_two_sizes_are_not() {
     let alarms = report(&view(), &probes).alarms;
     assert!(alarms[0].starts_with("the evidence logs have forked: at size 9 n1 has root abab"), "{alarms:?}");
     status(&mut probes, 3).evidence_log_size = 8;
-    assert_eq!(report(&view(), &probes).state, State::Fine);
+    assert_eq!(report(&view(), &probes).state, ClusterHealth::Fine);
 }
 
 #[test]
@@ -348,7 +354,7 @@ fn an_authority_alarms_a_month_before_nobody_believes_it_and_after() {
     assert_eq!(alone.alarms, ["the certificate of the CA \"CN=Gone\" expired at 2026-12-16T08:00:00Z"]);
     let ends = [("Gone", -30), ("Old", -1), ("Aging", 29), ("Young", 30)];
     let several = report(&ends.map(|(name, days)| (name, in_days(days))));
-    assert_eq!((several.state, several.quorum.margin), (State::Degraded, 1));
+    assert_eq!((several.state, several.quorum.margin), (ClusterHealth::Degraded, 1));
     assert_eq!(
         several.alarms,
         [

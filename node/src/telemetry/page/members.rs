@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use super::html::{Day, EscapedText, Number};
 use super::{Icon, Look};
-use crate::telemetry::assess::{Node, Report, Share, clean};
+use crate::telemetry::assess::{KeyShareStatus, MemberStatus, Report, clean};
 
 pub(super) struct Table<'a> {
     pub(super) report: &'a Report,
@@ -48,7 +48,7 @@ impl Display for Table<'_> {
 }
 
 impl Table<'_> {
-    fn row(&self, f: &mut Formatter<'_>, node: &Node) -> fmt::Result {
+    fn row(&self, f: &mut Formatter<'_>, node: &MemberStatus) -> fmt::Result {
         let (look, state) = state(node);
         write!(
             f,
@@ -101,7 +101,7 @@ impl Table<'_> {
     }
 
     fn blamers(&self, name: &str) -> Vec<&str> {
-        let blames = |node: &&Node| {
+        let blames = |node: &&MemberStatus| {
             node.blames.as_ref().is_some_and(|blamed| blamed.iter().any(|blamed| blamed == name))
         };
         self.report.nodes.iter().filter(blames).map(|node| node.name.as_str()).collect()
@@ -127,20 +127,20 @@ fn cell(
 const REASON: usize = 160;
 
 /// How a member looks, and its state in a word or two.
-fn state(node: &Node) -> (Look, &'static str) {
+fn state(node: &MemberStatus) -> (Look, &'static str) {
     match (node.reached, node.ready, node.share) {
         (false, _, _) => (Look::Bad, "no answer"),
-        (true, _, Some(Share::Bad)) => (Look::Bad, "bad share"),
-        (true, _, Some(Share::Closed)) => (Look::Warning, "closed"),
+        (true, _, Some(KeyShareStatus::Bad)) => (Look::Bad, "bad share"),
+        (true, _, Some(KeyShareStatus::Closed)) => (Look::Warning, "closed"),
         (true, false, _) => (Look::Warning, "not ready"),
         (true, true, _) => (Look::Good, "ready"),
     }
 }
 
-fn share_class(share: Option<Share>) -> &'static str {
+fn share_class(share: Option<KeyShareStatus>) -> &'static str {
     match share {
-        Some(Share::Bad) => "bad",
-        Some(Share::Closed | Share::Unknown) => "warning",
-        Some(Share::Working) | None => "",
+        Some(KeyShareStatus::Bad) => "bad",
+        Some(KeyShareStatus::Closed | KeyShareStatus::Unknown) => "warning",
+        Some(KeyShareStatus::Working) | None => "",
     }
 }

@@ -21,7 +21,7 @@ use fairpost_proto::ids::Timestamp;
 use sha2::{Digest as _, Sha256};
 
 use self::html::EscapedText;
-use super::assess::{Report, State};
+use super::assess::{ClusterHealth, Report};
 use super::verdicts::RecentVerdicts;
 use crate::telemetry::health::Check;
 
@@ -63,10 +63,10 @@ impl Document<'_> {
     /// The state in a word, for people, and how it looks.
     fn state(&self) -> (&'static str, Look) {
         match (self.report.map(|report| report.state), self.stage) {
-            (Some(State::Fine), _) => ("Fine", Look::Good),
-            (Some(State::Degraded), _) => ("Degraded", Look::Warning),
-            (Some(State::NoQuorum), _) => ("No quorum", Look::Bad),
-            (Some(State::Unreached), _) => ("Nobody answers", Look::Bad),
+            (Some(ClusterHealth::Fine), _) => ("Fine", Look::Good),
+            (Some(ClusterHealth::Degraded), _) => ("Degraded", Look::Warning),
+            (Some(ClusterHealth::NoQuorum), _) => ("No quorum", Look::Bad),
+            (Some(ClusterHealth::Unreached), _) => ("Nobody answers", Look::Bad),
             (None, "ceremony") => ("Waiting for its key", Look::Waiting),
             (None, "stopping") => ("Stopping", Look::Waiting),
             (None, _) => ("Starting", Look::Waiting),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::html::{Day, EscapedText, HumanDuration, Number};
 use super::{Document, Icon};
-use crate::telemetry::assess::{self, Alarm, Report, State};
+use crate::telemetry::assess::{self, Alarm, ClusterHealth, Report};
 use crate::telemetry::verdicts::{KINDS, RecentVerdicts};
 
 pub(super) struct Epoch<'a>(pub(super) Option<&'a Report>);
@@ -79,21 +79,23 @@ fn reason(page: &Document<'_>) -> String {
         return format!("This server is not ready: {because}.");
     };
     match (report.state, report.leader.is_some(), report.alarms.len()) {
-        (State::Fine, ..) => "Every member is ready, and there are no alarms.".into(),
-        (State::Degraded, ..) if report.is_acknowledged() => {
+        (ClusterHealth::Fine, ..) => "Every member is ready, and there are no alarms.".into(),
+        (ClusterHealth::Degraded, ..) if report.is_acknowledged() => {
             "The cluster is deciding verdicts, and all alarms are acknowledged.".into()
         }
-        (State::Degraded, _, 1) => "The cluster is deciding verdicts, but one alarm needs attention.".into(),
-        (State::Degraded, _, alarms) => {
+        (ClusterHealth::Degraded, _, 1) => {
+            "The cluster is deciding verdicts, but one alarm needs attention.".into()
+        }
+        (ClusterHealth::Degraded, _, alarms) => {
             format!("The cluster is deciding verdicts, but {alarms} alarms need attention.")
         }
-        (State::NoQuorum, ..) if report.quorum.margin < 0 => format!(
+        (ClusterHealth::NoQuorum, ..) if report.quorum.margin < 0 => format!(
             "No verdict can be reached now: {} of {} members can sign, but {} are required.",
             report.quorum.usable, report.quorum.members, report.quorum.quorum
         ),
-        (State::NoQuorum, false, _) => "No verdict can be reached now: no leader is known.".into(),
-        (State::NoQuorum, ..) => "No verdict can be reached now.".into(),
-        (State::Unreached, ..) => "No member answers this server.".into(),
+        (ClusterHealth::NoQuorum, false, _) => "No verdict can be reached now: no leader is known.".into(),
+        (ClusterHealth::NoQuorum, ..) => "No verdict can be reached now.".into(),
+        (ClusterHealth::Unreached, ..) => "No member answers this server.".into(),
     }
 }
 
@@ -111,7 +113,7 @@ impl Display for Seats<'_> {
             };
             write!(f, "<li class=\"{class}\">{}</li>", EscapedText(&node.name))?;
         }
-        let assess::Members { members, usable, quorum, .. } = self.0.quorum;
+        let assess::QuorumStatus { members, usable, quorum, .. } = self.0.quorum;
         write!(f, "</ul><p class=\"note\">{usable} of {members} can sign; a verdict requires {quorum}.</p>")?;
         if self.0.quorum.faults == 0 {
             f.write_str("<p class=\"note\">Crash-tolerant only: no compromised server is tolerated.</p>")?;

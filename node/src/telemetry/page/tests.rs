@@ -1,10 +1,10 @@
 //! Tests of the page rendered for a given report.
 
 use super::*;
-use crate::telemetry::assess::{Alarm, Members, Node, Share};
+use crate::telemetry::assess::{Alarm, KeyShareStatus, MemberStatus, QuorumStatus};
 
-fn member(number: usize) -> Node {
-    Node {
+fn member(number: usize) -> MemberStatus {
+    MemberStatus {
         name: format!("n{number}"),
         reached: true,
         ready: true,
@@ -14,11 +14,11 @@ fn member(number: usize) -> Node {
         last_log_index: Some(1_234_567),
         lag: Some(0),
         uncertified: Some(0),
-        share: Some(Share::Working),
+        share: Some(KeyShareStatus::Working),
         clock_offset_seconds: Some(0.004),
         certificate_not_after: Some("2036-11-25T09:00:00Z".into()),
         blames: Some(vec![]),
-        ..Node::default()
+        ..MemberStatus::default()
     }
 }
 
@@ -27,7 +27,7 @@ fn alarm(text: &str) -> Alarm {
     Alarm { alarm: Some("no-answer"), member, text, page, acknowledged_until: None }
 }
 
-fn report(state: State, usable: usize, alarms: Vec<String>) -> Report {
+fn report(state: ClusterHealth, usable: usize, alarms: Vec<String>) -> Report {
     let (members, faults, quorum, majority) = (4, 1, 3, 3);
     let margin = usable as i64 - 3;
     Report {
@@ -40,7 +40,7 @@ fn report(state: State, usable: usize, alarms: Vec<String>) -> Report {
         history: vec![],
         earlier_epochs: vec![],
         state,
-        quorum: Members { members, faults, quorum, majority, usable, running: usable, margin },
+        quorum: QuorumStatus { members, faults, quorum, majority, usable, running: usable, margin },
         leader: Some("n2".into()),
         oldest_uncertified_seconds: None,
         alarm_details: alarms.iter().map(|text| alarm(text)).collect(),
@@ -85,7 +85,7 @@ fn text(page: &str) -> String {
 
 #[test]
 fn a_cluster_that_is_fine_is_calm() {
-    let page = page(Some(&report(State::Fine, 4, vec![])), "running", None);
+    let page = page(Some(&report(ClusterHealth::Fine, 4, vec![])), "running", None);
     let text = text(&page);
     for words in [
         "post as n1 sees it, epoch 0",
@@ -111,8 +111,9 @@ fn a_cluster_that_is_fine_is_calm() {
 
 #[test]
 fn what_is_wrong_is_said_in_words() {
-    let mut degraded = report(State::Degraded, 3, vec!["n4 does not answer: refused".into()]);
-    degraded.nodes[3] = Node { name: "n4".into(), error: Some("refused".into()), ..Node::default() };
+    let mut degraded = report(ClusterHealth::Degraded, 3, vec!["n4 does not answer: refused".into()]);
+    degraded.nodes[3] =
+        MemberStatus { name: "n4".into(), error: Some("refused".into()), ..MemberStatus::default() };
     degraded.nodes[0].blames = Some(vec!["n3".into()]);
     let shown = text(&page(Some(&degraded), "running", None));
     for words in [
@@ -129,7 +130,7 @@ fn what_is_wrong_is_said_in_words() {
     for words in ["all alarms are acknowledged.", "refused acknowledged until 2027-01-22"] {
         assert!(shown.contains(words), "{words:?} is not in {shown}");
     }
-    let lost = report(State::NoQuorum, 2, vec![]);
+    let lost = report(ClusterHealth::NoQuorum, 2, vec![]);
     let shown = text(&page(Some(&lost), "running", Some("no leader is known")));
     assert!(shown.contains("2 of 4 members can sign, but 3 are required."), "{shown}");
     assert!(shown.contains("Margin 0 1 missing"), "{shown}");
@@ -152,10 +153,10 @@ fn a_node_without_a_cluster_says_what_it_waits_for() {
 #[test]
 fn what_a_hostile_member_says_stays_text() {
     const HOSTILE: &str = "\"'><script>alert(1)</script><img src=x onerror=alert(1)>&amp;</style>";
-    let mut hostile = report(State::Degraded, 3, vec![format!("n3: {HOSTILE}"); 1000]);
+    let mut hostile = report(ClusterHealth::Degraded, 3, vec![format!("n3: {HOSTILE}"); 1000]);
     (hostile.name, hostile.cluster, hostile.leader) =
         (Some(HOSTILE.into()), HOSTILE.into(), Some(HOSTILE.into()));
-    hostile.nodes[2] = Node {
+    hostile.nodes[2] = MemberStatus {
         name: HOSTILE.into(),
         reached: true,
         not_ready_because: Some(HOSTILE.into()),
@@ -165,7 +166,7 @@ fn what_a_hostile_member_says_stays_text() {
         blames: Some(vec![HOSTILE.into()]),
         lag: Some(u64::MAX),
         clock_offset_seconds: Some(f64::MAX),
-        ..Node::default()
+        ..MemberStatus::default()
     };
     hostile.nodes[3].error = Some(HOSTILE.into());
     hostile.oldest_uncertified_seconds = Some(f64::INFINITY);
@@ -198,7 +199,7 @@ fn the_policy_has_the_digests_of_what_the_page_has() {
 
 #[test]
 fn twenty_members_fit_into_fifty_kilobytes() {
-    let mut large = report(State::Fine, 4, vec![]);
+    let mut large = report(ClusterHealth::Fine, 4, vec![]);
     large.nodes = (1..=20).map(member).collect();
     let page = page(Some(&large), "running", None);
     assert!(page.len() < 50_000, "{} bytes", page.len());

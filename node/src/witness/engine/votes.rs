@@ -16,7 +16,7 @@ use crate::ledger::{Block, ExchangeStatus};
 use crate::messages::signer::SignerError;
 use crate::witness::metrics;
 use crate::witness::refusals::SignatureKind;
-use crate::witness::rules::{self, Log, Observations, Refusal};
+use crate::witness::rules::{self, ExchangeObservations, Log, Refusal};
 use crate::witness::tally::{CountedVote, LeafSet, Problem, ReceivedVote, Tally};
 
 /// How many entries' tallies are kept in memory once they are complete; older ones are read from the store.
@@ -141,7 +141,8 @@ impl<F: EngineInputs> Engine<F> {
             }
             let signed = self.past.facts.signed(&leaf.exchange, leaf.round)?;
             let receipt = self.past.facts.receipt(&leaf.exchange)?.map(|receipt| receipt.seen);
-            let (seen, skew) = (Observations { entry, receipt }, self.past.member.view.parameters().skew);
+            let (seen, skew) =
+                (ExchangeObservations { entry, receipt }, self.past.member.view.parameters().skew);
             let inherited = self.past.facts.inherited(&leaf.exchange)?.map_or(Ok(()), |inherited| {
                 rules::may_vote_on_inherited(inherited.certificate.is_some(), inherited.voted, leaf.round)
             });

@@ -31,7 +31,7 @@ fn a_copy_of_another_lock_is_refused() {
 
 #[test]
 fn a_copy_of_an_invalid_lock_is_refused() {
-    let mut identity = [0; Locked::SIZE];
+    let mut identity = [0; LockedKey::SIZE];
     identity[0] = 0xc0;
     let body = with_stanza(&body(Protocol::Cmp2, b"mail").0, Protocol::Cmp2, |header| {
         let public = <hpke::kem::X25519HkdfSha256 as hpke::Kem>::PublicKey::from_bytes(
@@ -95,7 +95,7 @@ fn no_changed_bit_opens() {
             changed[place] ^= 1;
             let refused = receive(&changed, protocol, &token(), content).unwrap_err();
             let in_payload = place >= header.len();
-            let garbage = matches!(refused, Error::Garbage(Garbage::Payload { after: 0 }));
+            let garbage = matches!(refused, Error::Garbage(MalformedContent::Payload { after: 0 }));
             assert_eq!(in_payload, garbage, "{protocol}, byte {place}: {refused}");
         }
     }
@@ -107,12 +107,12 @@ fn no_cut_and_no_addition_opens() {
     let (_, header) = header_of(&body);
     for length in (0..header.len() + 40).chain([body.len() - 1, header.len() + 16 + 65_536 + 16]) {
         let refused = receive(&body[..length], Protocol::Cmp1, &token(), content).unwrap_err();
-        let garbage = matches!(refused, Error::Garbage(Garbage::Payload { .. }));
+        let garbage = matches!(refused, Error::Garbage(MalformedContent::Payload { .. }));
         assert_eq!(length >= header.len(), garbage, "{length} bytes: {refused}");
     }
     let longer = [&body[..], &[0]].concat();
     let refused = receive(&longer, Protocol::Cmp1, &token(), content).unwrap_err();
-    assert!(matches!(refused, Error::Garbage(Garbage::Payload { after: 65_536 })), "{refused}");
+    assert!(matches!(refused, Error::Garbage(MalformedContent::Payload { after: 65_536 })), "{refused}");
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn garbage_says_which() {
     other_mac[mac] = if good[mac] == b'A' { b'B' } else { b'A' };
     assert!(matches!(
         receive(&other_mac, protocol, &token(), content),
-        Err(Error::Garbage(Garbage::HeaderMac))
+        Err(Error::Garbage(MalformedContent::HeaderMac))
     ));
 
     // A stanza that is in order, around the lock of another file key.
@@ -134,13 +134,13 @@ fn garbage_says_which() {
     let other_key = with_stanza(&good, protocol, |header| *header = other);
     assert!(matches!(
         receive(&other_key, protocol, &token(), content),
-        Err(Error::Garbage(Garbage::HeaderMac))
+        Err(Error::Garbage(MalformedContent::HeaderMac))
     ));
 
     let committed = Digest::of(b"something else");
     assert!(matches!(
         receive(&good, protocol, &token(), committed),
-        Err(Error::Garbage(Garbage::Content { committed: c, found })) if (c, found) == (committed, content)
+        Err(Error::Garbage(MalformedContent::Content { committed: c, found })) if (c, found) == (committed, content)
     ));
 
     let mut elsewhere = sealing(protocol, EXCHANGE);
@@ -149,14 +149,14 @@ fn garbage_says_which() {
     seal(&elsewhere, &salt(), &b"mail"[..], &mut locked_elsewhere).unwrap();
     assert!(matches!(
         receive(&locked_elsewhere, protocol, &token(), content),
-        Err(Error::Garbage(Garbage::Lock(lock::Error::WrongU { .. })))
+        Err(Error::Garbage(MalformedContent::Lock(lock::Error::WrongU { .. })))
     ));
 
     let mut short = Vec::new();
     seal_plaintext(&sealing(protocol, EXCHANGE), &[9; 31][..], &mut short).unwrap();
     assert!(matches!(
         receive(&short, protocol, &token(), Digest::of(&[9; 31])),
-        Err(Error::Garbage(Garbage::NoSalt { expected: 32, found: 31 }))
+        Err(Error::Garbage(MalformedContent::NoSalt { expected: 32, found: 31 }))
     ));
 }
 

@@ -7,7 +7,7 @@ use super::header::{self, Header};
 use super::seal::seal_plaintext;
 use super::*;
 use crate::ids::{ClusterId, Protocol, Verdict};
-use crate::lock::Locked;
+use crate::lock::LockedKey;
 use crate::threshold::{Message, PublicKey, Token, combine, deal};
 use crate::vectors;
 
@@ -36,12 +36,19 @@ fn sender() -> SealingKey {
     SealingKey::from_bytes(&[0x22; 32])
 }
 
-fn sealing(protocol: Protocol, exchange: ExchangeId) -> Sealing {
+fn sealing(protocol: Protocol, exchange: ExchangeId) -> SealParameters {
     let access = match protocol {
-        Protocol::Cmp1 => Access::Cmp1,
-        Protocol::Cmp2 => Access::Cmp2 { recipient: recipient().public(), sender: sender().public() },
+        Protocol::Cmp1 => DecryptionPolicy::Cmp1,
+        Protocol::Cmp2 => {
+            DecryptionPolicy::Cmp2 { recipient: recipient().public(), sender: sender().public() }
+        }
     };
-    Sealing { cluster: CLUSTER, key: cluster(&Message::released(CLUSTER, exchange)).0, exchange, access }
+    SealParameters {
+        cluster: CLUSTER,
+        key: cluster(&Message::released(CLUSTER, exchange)).0,
+        exchange,
+        access,
+    }
 }
 
 fn salt() -> Salt {
@@ -141,7 +148,7 @@ fn every_other_token_leaves_the_mail_closed() {
         .chain([Message::released(CLUSTER, OTHER), Message::released(ClusterId::new([8; 32]), EXCHANGE)]);
     for message in others {
         let outcome = receive(&body, Protocol::Cmp1, &cluster(&message).1, content);
-        assert!(matches!(outcome, Err(Error::Garbage(Garbage::Lock(_)))), "{message}: {outcome:?}");
+        assert!(matches!(outcome, Err(Error::Garbage(MalformedContent::Lock(_)))), "{message}: {outcome:?}");
     }
 }
 

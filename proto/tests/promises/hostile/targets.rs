@@ -18,7 +18,7 @@ use fairpost_proto::evidence_log::{self, Record};
 use fairpost_proto::grant::Grant;
 use fairpost_proto::ids::{Digest, KeyId, Protocol, Timestamp, Verdict};
 use fairpost_proto::leaf::Leaf;
-use fairpost_proto::lock::{self, Locked};
+use fairpost_proto::lock::{self, LockedKey};
 use fairpost_proto::merkle::{self, ConsistencyProof, Frontier, InclusionProof};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::node_card::{self, NodeCard};
@@ -28,7 +28,7 @@ use fairpost_proto::request::Request;
 use fairpost_proto::round::{Acknowledgement, Statement};
 use fairpost_proto::sealed::{self, SealingPublicKey};
 use fairpost_proto::suspicion::Suspicion;
-use fairpost_proto::terms::{Address, Terms};
+use fairpost_proto::terms::{Address, ExchangeTerms};
 use fairpost_proto::threshold::{self, Commitment, KeyShare, PublicKey, Share, SharePublicKey, Token};
 use fairpost_proto::transfer::Transfer;
 use fairpost_proto::trust::Trust;
@@ -194,7 +194,8 @@ fn what_people_and_servers_sign() {
     let binding = Binding { tls_key: KeyId::new([7; 32]), created: now() };
     run(vec![
         Target::one_encoding("terms", |bytes| {
-            Terms::parse(bytes).and_then(|terms| Ok(Terms::new((*terms).clone())?.bytes().to_vec()))
+            ExchangeTerms::parse(bytes)
+                .and_then(|terms| Ok(ExchangeTerms::new((*terms).clone())?.bytes().to_vec()))
         })
         .seed(nro.payload().terms.bytes())
         .places(SIGNED),
@@ -649,11 +650,11 @@ fn what_is_a_point_a_key_or_a_certificate() {
         }))
         .seed(world.shares[0].to_bytes().to_vec()),
         small(Target::one_encoding("lock", |bytes| {
-            Locked::parse(bytes).map(|lock| lock.to_bytes().to_vec())
+            LockedKey::parse(bytes).map(|lock| lock.to_bytes().to_vec())
         }))
         .seed(lock.to_bytes()),
         small(Target::new("unlock", move |bytes| {
-            Locked::parse(bytes)?.unlock(&token)?;
+            LockedKey::parse(bytes)?.unlock(&token)?;
             Ok::<_, lock::Error>(())
         }))
         .seed(lock.to_bytes()),

@@ -56,7 +56,7 @@ fn sealed_mails_lie_in_the_vectors() {
         made.valid(name, meaning, fields);
     }
     made.keep("mails.json", |vector| {
-        let terms = fairpost_proto::terms::Terms::parse(&field(vector, "terms")).unwrap();
+        let terms = fairpost_proto::terms::ExchangeTerms::parse(&field(vector, "terms")).unwrap();
         let body = field(vector, "body");
         let stanza = sealed::inspect(&body[..], terms.protocol, terms.exchange()).unwrap();
         for person in [&world.sender, &world.recipient] {

@@ -2,7 +2,7 @@
 
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
 use fairpost_proto::letter;
-use fairpost_proto::terms::{Fields, Terms};
+use fairpost_proto::terms::{ExchangeTerms, Fields};
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};
@@ -10,10 +10,10 @@ use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, raw, text};
 use crate::world::{CREATED, world};
 
-fn terms_of(change: impl FnOnce(&mut Fields)) -> Terms {
+fn terms_of(change: impl FnOnce(&mut Fields)) -> ExchangeTerms {
     let mut fields = world().fields();
     change(&mut fields);
-    Terms::new(fields).unwrap()
+    ExchangeTerms::new(fields).unwrap()
 }
 
 /// Everything that can be wrong with the values of terms.
@@ -110,7 +110,7 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
 #[test]
 fn terms_are_taken_as_in_the_vectors() {
     let mut made = Made::default();
-    let mut valid = |name: &str, meaning: &str, terms: Terms| {
+    let mut valid = |name: &str, meaning: &str, terms: ExchangeTerms| {
         let exchange = terms.exchange().to_string();
         made.valid(name, meaning, json!({ "terms": hex::encode(terms.bytes()), "exchange": exchange }));
     };
@@ -135,7 +135,7 @@ fn terms_are_taken_as_in_the_vectors() {
     made.faults("", terms_values(&item), fields);
     made.keep("terms.json", |vector| {
         let bytes = field(vector, "terms");
-        let terms = Terms::parse(&bytes).map_err(show)?;
+        let terms = ExchangeTerms::parse(&bytes).map_err(show)?;
         assert_eq!(terms.bytes(), bytes);
         same(vector, "exchange", terms.exchange())
     });

@@ -7,7 +7,7 @@ use std::path::Path;
 use fairpost::client::{Client, Error, Reason, Rejection};
 use fairpost_node::config::Config;
 use fairpost_node::keys::{BackupKey, Passphrase};
-use fairpost_ops::local_epochs;
+use fairpost_ops::local_servers;
 use fairpost_ops::share::read_copy;
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::stage::patient;
@@ -106,7 +106,7 @@ async fn one_process_and_port_serve_every_epoch() {
     for server in 0..4 {
         cluster.stop(server).await.unwrap();
         let config = &cluster.nodes[server].config;
-        let data = Config::load(&local_epochs::newest(config).unwrap()).unwrap().data;
+        let data = Config::load(&local_servers::newest(config).unwrap()).unwrap().data;
         (1..4).for_each(|member| drop(fs::remove_file(data.join(format!("claims-before-{member}")))));
         ctl(0, &["node", "retire", "--config", &text(config), "--epoch", "1", "--force"]).await;
     }

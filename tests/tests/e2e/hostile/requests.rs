@@ -7,7 +7,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{Answer, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::{Method, Request};
-use fairpost_proto::terms::{Fields, Terms};
+use fairpost_proto::terms::{ExchangeTerms, Fields};
 use fairpost_tests::stage::level;
 use fairpost_tests::{
     Cluster, People, call, certified, envelope, get_proof, mail, open, prove, request, undecided, within,
@@ -353,7 +353,9 @@ impl Scene<'_> {
     fn statement(&self, sender: &Identity, change: impl FnOnce(&mut Fields)) -> Signed<Nro> {
         let mut fields = self.people.terms(self.cluster, Protocol::Cmp2, Digest::of(b"content"));
         change(&mut fields);
-        sender.sign(Nro { terms: Terms::new(fields).unwrap(), sealed: Digest::of(b"sealed") }).unwrap()
+        sender
+            .sign(Nro { terms: ExchangeTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
+            .unwrap()
     }
 
     /// The recipient answers a statement with a receipt that is in order.

@@ -243,7 +243,7 @@ async fn programs_repeat_mails_by_their_keys() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
     let certify = async |key: Option<&str>| {
-        let original = certify::Original {
+        let original = certify::SubmittedMail {
             sender: Address::parse(ANNA).unwrap(),
             recipient: Address::parse("ben@example.net").unwrap(),
             mail: Spool::of(MAIL.as_bytes()).unwrap(),

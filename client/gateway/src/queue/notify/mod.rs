@@ -12,7 +12,7 @@ mod notification;
 use fairpost::{Span, opening};
 
 use crate::files::Content;
-use crate::model::{Factor, Mail, Progress, Report, Stage, Step, Task};
+use crate::model::{DeliveryReport, Factor, Mail, Progress, Stage, Step, Task};
 use crate::{Gateway, evidence, smtp};
 use notification::Notification;
 
@@ -146,7 +146,7 @@ async fn end<'n>(
     }
     if stage == Stage::Expired {
         // An expired mail is not the recipient's choice if he may never have seen it.
-        let late = (!mail.detail.is_empty()).then(|| Report::FailedLate(mail.detail.clone()));
+        let late = (!mail.detail.is_empty()).then(|| DeliveryReport::FailedLate(mail.detail.clone()));
         for report in gateway.store.reports(&mail.id).await?.into_iter().chain(late) {
             explain_expiry(&mut notification, &report);
         }
@@ -191,14 +191,14 @@ async fn attach_opening(
     Ok(())
 }
 
-fn explain_expiry(notification: &mut Notification<'_>, report: &Report) {
+fn explain_expiry(notification: &mut Notification<'_>, report: &DeliveryReport) {
     let (text, reason) = match report {
-        Report::FailedLate(reason) => ("report-never-arrived", reason),
-        Report::Delayed(reason) | Report::BranchFailed { reason, .. } => {
+        DeliveryReport::FailedLate(reason) => ("report-never-arrived", reason),
+        DeliveryReport::Delayed(reason) | DeliveryReport::BranchFailed { reason, .. } => {
             ("report-may-not-have-arrived", reason)
         }
-        Report::CertificateRejected => return notification.say("report-could-not-answer"),
-        Report::AutoReply | Report::Unknown => return,
+        DeliveryReport::CertificateRejected => return notification.say("report-could-not-answer"),
+        DeliveryReport::AutoReply | DeliveryReport::Unknown => return,
     };
     notification.say(text);
     notification.quote(reason);
@@ -212,19 +212,19 @@ pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::R
         return Ok(Progress::Done);
     };
     let (outcome, text, address, reason) = match &report {
-        Report::Delayed(reason) => ("outcome-delayed", "report-delayed", "", Some(reason)),
-        Report::FailedLate(reason) => ("outcome-problem", "report-failed-late", "", Some(reason)),
-        Report::BranchFailed { address, reason } => {
+        DeliveryReport::Delayed(reason) => ("outcome-delayed", "report-delayed", "", Some(reason)),
+        DeliveryReport::FailedLate(reason) => ("outcome-problem", "report-failed-late", "", Some(reason)),
+        DeliveryReport::BranchFailed { address, reason } => {
             ("outcome-problem", "report-branch-failed", address.as_str(), Some(reason))
         }
-        Report::AutoReply => ("outcome-reply", "report-auto-reply", "", None),
-        Report::Unknown => ("outcome-problem", "report-unknown", "", None),
-        Report::CertificateRejected => ("outcome-problem", "report-certificate-rejected", "", None),
+        DeliveryReport::AutoReply => ("outcome-reply", "report-auto-reply", "", None),
+        DeliveryReport::Unknown => ("outcome-problem", "report-unknown", "", None),
+        DeliveryReport::CertificateRejected => ("outcome-problem", "report-certificate-rejected", "", None),
     };
     let mut notification = Notification::new(gateway, &mail, id, outcome);
     notification.say_with(text, "address", address);
     reason.into_iter().for_each(|reason| notification.quote(reason));
-    if !mail.stage.is_end() && report != Report::CertificateRejected {
+    if !mail.stage.is_end() && report != DeliveryReport::CertificateRejected {
         notification.say("report-still-open");
     }
     let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();

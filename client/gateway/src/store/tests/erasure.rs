@@ -4,7 +4,7 @@ use fairpost::Address;
 
 use crate::Gateway;
 use crate::api::keys;
-use crate::model::Report;
+use crate::model::DeliveryReport;
 use crate::store::erasure::PersonalData;
 use crate::testing::{Provider, files_with, postgres, send, stored_file};
 
@@ -15,7 +15,7 @@ async fn no_file_names_an_erased_customer() {
     let provider = Provider::new();
     let gateway = Gateway::open(provider.config("cards.ask_providers = false")).await.unwrap();
     let mail = send(&gateway, ANNA, "ben@example.net", "One").await;
-    gateway.store.add_report(&mail.id, &Report::Unknown, Some(b"report")).await.unwrap();
+    gateway.store.add_report(&mail.id, &DeliveryReport::Unknown, Some(b"report")).await.unwrap();
     keys::add(gateway.store.database(), &gateway.config, ANNA, "billing").await.unwrap();
     let now = fairpost::now();
     gateway.store.add_request(&format!("{ANNA} key"), "digest", now, now).await.unwrap();

@@ -6,7 +6,7 @@ use fairpost::spool::Spool;
 use fairpost::{Address, Protocol, Span, Timestamp};
 use futures::future::{join_all, try_join_all};
 
-use crate::model::{Delivery, Mail, Progress, Report, Stage, Task};
+use crate::model::{Delivery, DeliveryReport, Mail, Progress, Stage, Task};
 use crate::store::Store;
 use crate::store::tasks::{LEASE, LeasedTask};
 use crate::testing::{postgres, vault};
@@ -290,15 +290,20 @@ async fn old_mails_are_removed_with_files(gateways: &Gateways) {
 }
 
 async fn reports_are_kept_once_and_limited(gateways: &Gateways) {
-    let (store, delay) = (&gateways.one, Report::Delayed("451 later".to_owned()));
+    let (store, delay) = (&gateways.one, DeliveryReport::Delayed("451 later".to_owned()));
     assert!(store.add_report("1", &delay, None).await.unwrap());
-    assert!(!gateways.two.add_report("1", &Report::Delayed("451 again".to_owned()), None).await.unwrap());
+    assert!(
+        !gateways.two.add_report("1", &DeliveryReport::Delayed("451 again".to_owned()), None).await.unwrap()
+    );
     assert_eq!(store.report("1", &delay.id(None)).await.unwrap(), Some((delay, None)));
     for number in 0..25 {
-        assert_eq!(store.add_report("1", &Report::AutoReply, Some(&[number])).await.unwrap(), number < 20);
+        assert_eq!(
+            store.add_report("1", &DeliveryReport::AutoReply, Some(&[number])).await.unwrap(),
+            number < 20
+        );
     }
-    let id = Report::AutoReply.id(Some(&[3]));
-    assert_eq!(store.report("1", &id).await.unwrap(), Some((Report::AutoReply, Some(vec![3]))));
+    let id = DeliveryReport::AutoReply.id(Some(&[3]));
+    assert_eq!(store.report("1", &id).await.unwrap(), Some((DeliveryReport::AutoReply, Some(vec![3]))));
     assert_eq!(gateways.due(fairpost::now()).await.len(), 21);
 }
 

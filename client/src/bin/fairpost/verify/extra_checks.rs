@@ -6,7 +6,7 @@ use fairpost::authentication::Authentication;
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::spool::Spool;
 use fairpost::{PostingProof, Trust, opening};
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 use serde::Serialize;
 
 use crate::exit::Rejected;
@@ -81,7 +81,7 @@ impl ExtraChecks {
     }
 
     /// Verifies the proof of posting that came with a proof about `terms`.
-    pub(super) fn add_posting(&mut self, bytes: &[u8], trust: &Trust, terms: &Terms) {
+    pub(super) fn add_posting(&mut self, bytes: &[u8], trust: &Trust, terms: &ExchangeTerms) {
         let posted = PostingProof::parse_for(bytes, trust.cluster()).and_then(|proof| proof.verify(trust));
         let invalid =
             |problem| Posting { valid: false, posted: None, witnesses: Vec::new(), problem: Some(problem) };
@@ -100,7 +100,11 @@ impl ExtraChecks {
     }
 
     /// Verifies an opening, and returns its mail if that is what the sender signed.
-    pub(super) fn add_opening(&mut self, opening: Spool, terms: &Terms) -> anyhow::Result<Option<Spool>> {
+    pub(super) fn add_opening(
+        &mut self,
+        opening: Spool,
+        terms: &ExchangeTerms,
+    ) -> anyhow::Result<Option<Spool>> {
         let mut mail = Spool::new()?;
         let checked = match opening::check(terms, opening, &mut mail) {
             // A full disk says nothing about the opening.

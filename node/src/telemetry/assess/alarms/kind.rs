@@ -1,6 +1,6 @@
 //! An alarm's kind, its member, and its runbook. Alarms are acknowledged by kind and member.
 
-use super::{Node, Share};
+use super::{KeyShareStatus, MemberStatus};
 
 /// What is wrong. Each has a word, which operators type and metrics have as a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,11 +114,11 @@ impl std::fmt::Display for Kind {
 }
 
 /// The kind of what [`super::node_problem`] says of a node.
-pub(super) const fn of_node_problem(node: &Node) -> Kind {
+pub(super) const fn of_node_problem(node: &MemberStatus) -> Kind {
     match (&node.error, node.share) {
         (Some(_), _) => Kind::NoAnswer,
-        (None, Some(Share::Bad)) => Kind::ShareBad,
-        (None, Some(Share::Closed)) => Kind::ShareClosed,
+        (None, Some(KeyShareStatus::Bad)) => Kind::ShareBad,
+        (None, Some(KeyShareStatus::Closed)) => Kind::ShareClosed,
         (None, _) => Kind::NotReady,
     }
 }

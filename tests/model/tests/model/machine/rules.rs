@@ -2,8 +2,8 @@
 
 use fairpost_node::ledger::round::{self, RoundDecision, StatementContent};
 use fairpost_node::witness::rules::{
-    AcknowledgementCount, ContestedExchange, DecisionGrounds, Observations, PriorSignatures, may_acknowledge,
-    may_share, may_state, may_vote,
+    AcknowledgementCount, ContestedExchange, DecisionGrounds, ExchangeObservations, PriorSignatures,
+    may_acknowledge, may_share, may_state, may_vote,
 };
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
 use fairpost_proto::leaf::{Leaf, Round};
@@ -200,7 +200,7 @@ impl Rules {
                         let (held, promised) = (hash(round, held), promise(promised));
                         let signed = PriorSignatures { voted: held, acknowledged: held, promised };
                         for receipt in [None, Some(time())] {
-                            let seen = Observations { entry: Some(time()), receipt };
+                            let seen = ExchangeObservations { entry: Some(time()), receipt };
                             vote.push(may_vote(&signed, &seen, &leaf, second).is_ok());
                         }
                         acknowledge.push(may_acknowledge(&signed, &leaf).is_ok());

@@ -16,23 +16,23 @@ const MEMBERS: usize = 64;
 /// All that a node's role can be.
 const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", "shutdown"];
 
-/// What came of asking one member.
+/// A status query to one member, with its response or the reason why there is none.
 #[derive(Clone, Debug)]
-pub struct Probe {
+pub struct StatusQuery {
     pub name: String,
     pub address: String,
-    pub outcome: Result<Answer, String>,
+    pub outcome: Result<StatusResponse, String>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct StatusResponse {
     pub status: NodeStatus,
     /// How far its clock is ahead of this machine's, in milliseconds, half the round trip assumed each way.
     pub clock_offset_millis: i64,
     pub round_trip: Duration,
 }
 
-impl Answer {
+impl StatusResponse {
     /// What a member answered that was asked at this time of this machine. Its texts are cut and cleaned.
     pub fn new(mut status: NodeStatus, asked: Timestamp, round_trip: Duration) -> Self {
         let clock_offset_millis = offset(asked.millis(), round_trip, status.server_time_millis);
@@ -115,7 +115,7 @@ mod tests {
             server_time_millis: u64::MAX,
             ..NodeStatus::default()
         };
-        let status = Answer::new(status, Timestamp::EPOCH, Duration::ZERO).status;
+        let status = StatusResponse::new(status, Timestamp::EPOCH, Duration::ZERO).status;
         assert_eq!(status.version.chars().count(), WORD + 1);
         assert!(!status.version.contains('\u{1b}'), "{:?}", status.version);
         assert_eq!((status.role.as_str(), status.leader.as_str()), ("unknown", "\u{FFFD}1n"));

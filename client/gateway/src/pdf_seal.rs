@@ -4,16 +4,16 @@ use anyhow::{Context as _, bail};
 use fairpost::pades::{Key, Sealer};
 use fairpost::{Timestamp, armor, secret_file};
 
-use crate::breaker::CircuitBreaker;
+use crate::circuit_breaker::CircuitBreaker;
 use crate::{config, metrics};
 
 /// Seals PDF files.
-pub struct Seal {
+pub struct PdfSealer {
     sealer: Sealer,
     breaker: CircuitBreaker,
 }
 
-impl Seal {
+impl PdfSealer {
     /// Reads the files that `[seal]` names. Neither HSM nor time-stamp authority has to be up.
     ///
     /// # Errors
