@@ -64,7 +64,7 @@ impl RunCommand for Init {
 /// What was made, and what to do next.
 fn summary(made: &CreatedCluster) -> String {
     let (folder, quorum) = (made.folder.display(), made.quorum);
-    let mut text = format!("Prepared a cluster of {} in {folder}:\n\n", count(quorum.n(), "node"));
+    let mut text = format!("Prepared a cluster of {} in {folder}:\n\n", count(quorum.n(), "server"));
     text.push_str(&format!("  proposal    {}\n", made.proposal));
     for node in &made.nodes {
         text.push_str(&format!("  {:<10}  gRPC {}, metrics {}\n", node.name, node.listen, node.metrics));
@@ -76,7 +76,7 @@ fn summary(made: &CreatedCluster) -> String {
         quorum.spare()
     ));
     text.push_str(&if quorum.f() > 0 {
-        format!("{} may be compromised without harm.\n", count(quorum.f(), "node"))
+        format!("{} may be compromised without harm.\n", count(quorum.f(), "server"))
     } else {
         "It is crash-tolerant only: a single compromised server can break its guarantees. Tolerating one requires at \
          least 4 servers.\n".into()

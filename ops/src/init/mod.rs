@@ -75,7 +75,7 @@ pub enum Error {
         host: IpAddr,
     },
     /// The addresses are not one for each node.
-    #[error("{found} addresses for {expected} nodes; give one for each, or one host for all")]
+    #[error("{found} addresses for {expected} servers; give one for each, or one host for all")]
     Hosts {
         /// How many nodes.
         expected: usize,
