@@ -10,37 +10,37 @@ use fairpost_proto::terms::{Address, AddressError};
 /// So many characters of what was typed are shown.
 const SHOWN: usize = 80;
 
-/// Why no address can be made of what was typed.
+/// Why the input is not a usable address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// There are letters in front of the `@` that no signature can have.
+    /// The local part has characters that a signed address can't contain.
     #[error(
         "{found:?} can't be used: in front of the @, Fairpost accepts a to z, 0 to 9 and signs such as . - _ + \
          only. Ask your mail provider for a second address (an alias) without other letters"
     )]
     LocalPart {
-        /// What was typed.
+        /// The input.
         found: String,
     },
-    /// No domain is called so.
+    /// The domain name is invalid.
     #[error("{found:?} is not a valid address: the part after the @ is not a domain name")]
     Domain {
-        /// What was typed.
+        /// The input.
         found: String,
     },
-    /// Several addresses stand where one is expected.
+    /// The input has several addresses instead of one.
     #[error("{found:?} names several addresses, and only one is accepted here")]
     Several {
-        /// What was typed.
+        /// The input.
         found: String,
     },
-    /// It is no address.
+    /// The address is malformed.
     #[error(transparent)]
     Address(#[from] AddressError),
 }
 
-/// The address that somebody typed: `Anna <anna@Bücher.example>` is `anna@xn--bcher-kva.example`.
+/// Parses an address as a user types it: `Anna <anna@Bücher.example>` becomes `anna@xn--bcher-kva.example`.
 pub fn read(typed: &str) -> Result<Address, Error> {
     let typed = typed.trim();
     let named = typed.strip_suffix('>').and_then(|typed| typed.rsplit_once('<'));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::{PathBufValueParser, TypedValueParser, ValueParser};
 use clap::{Arg, Command};
 
-/// For a path that can't be standard input or output: `-` is wrong usage there, and no name.
+/// A parser for a path that can't be standard input or output. It rejects `-` as a usage error.
 pub fn named() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| {
         if path == Path::new("-") {
@@ -16,7 +16,7 @@ pub fn named() -> impl TypedValueParser<Value = PathBuf> {
     })
 }
 
-/// Has every path argument of a command and its subcommands refuse `-`, unless its help offers standard input or
+/// Makes every path argument of a command and its subcommands reject `-`, unless its help offers standard input or
 /// output.
 pub fn refuse_dash(command: Command) -> Command {
     let refuse = |argument: Arg| {

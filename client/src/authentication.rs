@@ -63,7 +63,7 @@ pub struct Authentication {
 }
 
 impl Authentication {
-    /// Without a verified name.
+    /// Creates a statement without a verified name.
     pub const fn new(method: Method) -> Self {
         Self { method, name: None }
     }

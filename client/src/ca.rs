@@ -29,9 +29,9 @@ use zeroize::Zeroizing;
 use crate::authentication::Authentication;
 use crate::{pem, secret_file, x509};
 
-/// The CA's certificate in its directory.
+/// The file name of the CA's certificate.
 pub const CERTIFICATE: &str = "ca.crt";
-/// The CA's key in its directory.
+/// The file name of the CA's key.
 pub const KEY: &str = "ca.key";
 
 /// How long the CA's own certificate lasts, in days: ten years.
@@ -39,7 +39,7 @@ const CA_DAYS: u32 = 3652;
 /// How far back certificates begin: for clocks that go slow.
 const SLACK: u64 = 3600;
 
-/// Why a CA can't be made, or does not issue.
+/// Why a CA can't be created, or can't issue a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The key can't be read or written.
@@ -48,15 +48,15 @@ pub enum Error {
     /// The directory or the certificate can't be read or written.
     #[error("{path}: {source}")]
     Io {
-        /// Which.
+        /// The path.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// There is a CA already, or a part of one.
+    /// The directory already contains a CA, or part of one.
     #[error("{path} already exists, and was not changed; choose another directory")]
     Exists {
-        /// What is there.
+        /// The existing file.
         path: PathBuf,
     },
     /// The key's file is not PEM.
@@ -67,7 +67,7 @@ pub enum Error {
         /// What is wrong with it.
         source: pem::Error,
     },
-    /// There is no key in the key's file.
+    /// The key file contains no key.
     #[error("{path} contains no Ed25519 key in PKCS #8")]
     NoKey {
         /// The file.
@@ -76,16 +76,16 @@ pub enum Error {
     /// The key can't be encoded.
     #[error("the CA's key: {0}")]
     Key(#[from] pkcs8::Error),
-    /// The CA's certificate is not one, or a certificate can't be made.
+    /// The CA's certificate is malformed, or a certificate can't be created.
     #[error("the certificate: {0}")]
     Certificate(rcgen::Error),
-    /// The request is not one, or its signature does not verify.
+    /// The request is malformed, or its signature does not verify.
     #[error("the certificate request: {0}")]
     Request(rcgen::Error),
     /// The request is for a key that Fairpost does not use.
     #[error("the certificate request is not for an Ed25519 key")]
     Algorithm,
-    /// The key is one that anybody could sign with.
+    /// The key is weak: anybody could forge its signatures.
     #[error("the certificate request: {0}")]
     WeakKey(chain::Error),
     /// The request is for another address.
@@ -93,31 +93,31 @@ pub enum Error {
     Address {
         /// The address that was to be certified.
         expected: Address,
-        /// What the request names.
+        /// The addresses in the request.
         found: Vec<String>,
     },
     /// The certificate would outlive the CA's.
     #[error("the CA's own certificate expires at {not_after}, in less than {days} days")]
     Days {
-        /// The days asked for.
+        /// The requested validity, in days.
         days: u32,
-        /// When the CA's certificate ends.
+        /// When the CA's certificate expires.
         not_after: Timestamp,
     },
-    /// The CA's certificate is no trust anchor.
+    /// The CA's certificate can't be used as a trust anchor.
     #[error("the CA's certificate: {0}")]
     Anchor(chain::Error),
 }
 
-/// Makes a CA in `folder`, which is made if it is missing. Gives its certificate, DER. A CA that is there already is
-/// not touched, also where its key is kept elsewhere: that is an error.
+/// Creates a CA in `folder`, creating the directory if necessary. Returns the CA's certificate in DER. An existing CA
+/// is left unchanged and causes an error, even if its key is stored elsewhere.
 pub fn init(folder: &Path, name: &str, now: Timestamp) -> Result<Vec<u8>, Error> {
     init_for_domains(folder, name, &[], now)
 }
 
-/// The same, bound by name constraints (RFC 5280 §4.2.1.10): no server and no judge trusts what it certifies for an
-/// address elsewhere than at these domains. With a dot in front, a domain stands for all below it. Without any it is
-/// not bound. Only clusters of level 2 trust a bound CA at all.
+/// Like [`init`], with name constraints (RFC 5280 §4.2.1.10): servers and verifiers trust its certificates only for
+/// addresses at these domains. A leading dot matches all subdomains. An empty list means no constraints. Clusters trust
+/// a name-constrained CA only from level 2 on.
 pub fn init_for_domains(
     folder: &Path,
     name: &str,
@@ -153,9 +153,9 @@ pub fn init_for_domains(
     Ok(certificate.der().to_vec())
 }
 
-/// Issues a certificate for `address` upon a certificate request in PEM. Gives it in PEM.
+/// Issues a certificate for `address` from a certificate request in PEM. Returns it in PEM.
 ///
-/// The request must be signed, for an Ed25519 key, and name no other address; all else in it is ignored.
+/// The request must be signed, for an Ed25519 key, and name no other address; everything else in it is ignored.
 pub fn issue(
     folder: &Path,
     address: &Address,
@@ -176,7 +176,7 @@ pub fn issue(
     issue_for_key(folder, address, key.as_dalek(), days, now)
 }
 
-/// Issues a certificate for `address` and `key`, whose holder the caller knows. Gives it in PEM.
+/// Issues a certificate for `address` and `key`, whose owner the caller has authenticated. Returns it in PEM.
 pub fn issue_for_key(
     folder: &Path,
     address: &Address,
@@ -187,7 +187,7 @@ pub fn issue_for_key(
     issue_with_subject(folder, address, key, Vec::new(), days, now)
 }
 
-/// The same, with how the holder was authenticated in the certificate's subject.
+/// Like [`issue_for_key`], and records in the certificate's subject how the owner was authenticated.
 pub fn issue_authenticated(
     folder: &Path,
     address: &Address,

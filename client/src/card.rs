@@ -13,19 +13,19 @@ use crate::pem;
 /// Why a card is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The text holds no card.
+    /// The text contains no card.
     #[error("the card: {0}")]
     Armor(#[from] armor::Error),
-    /// The text holds several, and nothing says which one is meant.
+    /// The text contains several cards.
     #[error("the card: expected one, found {found}: leave only the one that you mean")]
     Several {
         /// How many.
         found: usize,
     },
-    /// What it holds is none.
+    /// The card is malformed.
     #[error("the card: {0}")]
     Cose(#[from] cose::Error),
-    /// Nobody whom the cluster trusts says that it is its owner's.
+    /// The card does not verify against the cluster's CAs.
     #[error(transparent)]
     Card(#[from] proto::Error),
 }
@@ -35,7 +35,7 @@ pub enum Error {
 pub struct Card(Signed<proto::Card>);
 
 impl Card {
-    /// Reads a card from a text that has it somewhere, and no other.
+    /// Parses a text that contains exactly one card, at any position.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let bytes = pem::only(armor::CARD, text, |found| Error::Several { found })?;
         Ok(Self(Signed::parse(&bytes)?))
@@ -47,7 +47,7 @@ impl Card {
         Ok(())
     }
 
-    /// Where its owner receives mail.
+    /// The owner's address.
     pub fn address(&self) -> &Address {
         &self.0.payload().address
     }

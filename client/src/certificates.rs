@@ -21,56 +21,56 @@ use crate::{pem, saved};
 /// The preferred name of [`Content`].
 pub type UnexpectedContent = Content;
 
-/// The largest file that is read.
+/// The maximum file size, in bytes.
 pub const MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Why a file gives no certificate, or no request for one.
+/// Why a certificate or certificate request can't be read from a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is larger than any that is read.
+    /// The file exceeds the size limit.
     #[error(
         "the file has more than {MAX_BYTES} bytes, too many for certificates: leave only those that are needed"
     )]
     TooLarge,
-    /// There is no certificate in it.
+    /// The file contains no certificate.
     #[error("expected a certificate: {found}")]
     NoCertificate {
-        /// What there is.
+        /// What it contains instead.
         found: Content,
     },
-    /// There is no certificate request in it.
+    /// The file contains no certificate request.
     #[error("expected a certificate request: {found}")]
     NoRequest {
-        /// What there is.
+        /// What it contains instead.
         found: Content,
     },
-    /// There are several requests in it, and nothing says which one is meant.
+    /// The file contains several requests.
     #[error("expected one certificate request, found {found}: leave only the one that you mean")]
     SeveralRequests {
         /// How many.
         found: usize,
     },
-    /// It can't be looked into: the text says what it is, and what to do.
+    /// The file's content is inaccessible. The message names the format, and says what to do.
     #[error("{0}")]
     Closed(String),
-    /// A block in it is cut short, or damaged.
+    /// A PEM block is truncated or damaged.
     #[error("{0}. Save the file again from its source")]
     Damaged(pem::Error),
 }
 
-/// The certificates in a file, each once.
+/// The certificates in a file, without duplicates.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateBundle {
     certificates: Vec<Vec<u8>>,
 }
 
 impl CertificateBundle {
-    /// Reads all certificates in a file, in whatever form a CA gave them.
+    /// Reads all certificates in a file, in any of the formats that CAs send.
     ///
     /// # Errors
     ///
-    /// [`Error::NoCertificate`] says what there is instead.
+    /// [`Error::NoCertificate`] says what the file contains instead.
     pub fn read(file: &[u8]) -> Result<Self, Error> {
         let (found, damage) = read(file)?;
         if found.certificates.is_empty() {
@@ -82,12 +82,12 @@ impl CertificateBundle {
         Ok(bundle)
     }
 
-    /// Adds those of another file.
+    /// Adds the certificates of another file.
     pub fn extend(&mut self, other: Self) {
         self.add(other.certificates);
     }
 
-    /// The certificates in DER, in the order in which they came.
+    /// The certificates in DER, in their original order.
     pub fn certificates(&self) -> &[Vec<u8>] {
         &self.certificates
     }
@@ -98,11 +98,11 @@ impl CertificateBundle {
     }
 }
 
-/// The one certificate request (PKCS #10) in a file, in PEM, as [`ca::issue`](crate::ca::issue) takes it.
+/// Reads a file's only certificate request (PKCS #10). Returns it in PEM, for [`ca::issue`](crate::ca::issue).
 ///
 /// # Errors
 ///
-/// [`Error::NoRequest`] says what there is instead.
+/// [`Error::NoRequest`] says what the file contains instead.
 pub fn read_request(file: &[u8]) -> Result<String, Error> {
     let (mut found, damage) = read(file)?;
     found.requests.sort_unstable();
@@ -118,7 +118,7 @@ pub fn read_request(file: &[u8]) -> Result<String, Error> {
     }
 }
 
-/// The first revocation list (CRL) in a file, in DER; none if there is none.
+/// The first certificate revocation list (CRL) in a file, in DER, if there is one.
 pub fn read_revocation_list(file: &[u8]) -> Option<Vec<u8>> {
     let (found, _) = read(file).ok()?;
     found.revocation_lists.into_iter().next()

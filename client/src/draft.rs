@@ -80,7 +80,7 @@ impl<M: Read + Seek> Draft<M> {
     ///
     /// # Errors
     ///
-    /// [`Error::Empty`] if nothing is there, or nothing but private lines and white space; [`Error::Io`].
+    /// [`Error::Empty`] if the input is empty, or has only private header fields and white space; [`Error::Io`].
     pub fn read(mut mail: M) -> Result<Self, Error> {
         let begin = mail.stream_position()?;
         let (cuts, findings) = scan::scan(&mut mail)?;
@@ -89,7 +89,7 @@ impl<M: Read + Seek> Draft<M> {
         Ok(draft)
     }
 
-    /// The same mail byte for byte, with its private lines.
+    /// Keeps the mail byte for byte, including its private header fields.
     ///
     /// # Errors
     ///
@@ -101,7 +101,7 @@ impl<M: Read + Seek> Draft<M> {
         Ok(self)
     }
 
-    /// What its sender should know before it is sealed to `recipient`.
+    /// Warnings to show the sender before the mail is sealed to `recipient`.
     pub fn warnings(&self, recipient: &Address) -> Vec<Warning> {
         self.findings.warnings(recipient)
     }

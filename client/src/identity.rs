@@ -66,13 +66,13 @@ pub enum Error {
     /// The file is not PEM.
     #[error("this is not an identity file: {0}")]
     Pem(#[from] pem::Error),
-    /// The file does not begin as an identity's does.
+    /// The file does not start with an identity's title line.
     #[error("this is not an identity file: it does not begin with {TITLE:?} and an address")]
     Title,
-    /// The address in it is not one.
+    /// The address is invalid.
     #[error("this is not an identity file: {0}")]
     Address(#[from] AddressError),
-    /// A block is missing, is there twice, or does not belong.
+    /// A PEM block is missing, duplicated or unexpected.
     #[error("this is not an identity file: expected one block {expected}, found {found}")]
     Blocks {
         /// The label.
@@ -80,16 +80,16 @@ pub enum Error {
         /// How many there are.
         found: usize,
     },
-    /// The signing key is not one.
+    /// The signing key is malformed.
     #[error("the identity's signing key: {0}")]
     Key(#[from] pkcs8::Error),
-    /// The sealing key has another length.
+    /// The sealing key has the wrong length.
     #[error("the identity's sealing key has {found} bytes, not 32")]
     SealingKey {
         /// Its length.
         found: usize,
     },
-    /// The certificates are not a chain.
+    /// The certificates don't form a chain.
     #[error("the certificate: {0}")]
     Certificates(#[from] x509::Error),
     /// The certificate is for another key.
@@ -97,7 +97,7 @@ pub enum Error {
     ForeignKey {
         /// The identity's key.
         expected: KeyId,
-        /// The certificate's.
+        /// The certificate's key.
         found: KeyId,
     },
     /// The certificate is not for this address, not valid now, or not for signing mail.
@@ -114,7 +114,7 @@ pub enum Error {
          `fairpost identity install`"
     )]
     NoCertificate(Address),
-    /// A certificate request can't be made.
+    /// A certificate request can't be created.
     #[error("the certificate request: {0}")]
     Request(rcgen::Error),
     /// Signing failed.
@@ -122,7 +122,7 @@ pub enum Error {
     Sign(#[from] cose::Error),
 }
 
-/// A user's keys, address and, once a CA has issued it, certificate.
+/// A user's keys, address and, certificate, once a CA has issued one.
 ///
 /// The keys are wiped from memory when it is dropped.
 pub struct Identity {
@@ -133,7 +133,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Fresh keys for this address.
+    /// Generates new keys for this address.
     pub fn generate(address: Address) -> Self {
         let (key, sealing) = (SigningKey::generate(&mut OsRng), SealingKey::generate(&mut OsRng));
         Self { address, key, sealing, chain: None }
@@ -143,7 +143,7 @@ impl Identity {
     ///
     /// # Errors
     ///
-    /// [`Error::File`] if others may read it, too; or what is wrong with its content.
+    /// [`Error::File`] if it can't be read, or other users have access to it; other errors if its content is invalid.
     pub fn load(path: &Path) -> Result<Self, Error> {
         let text = text::read(path)?;
         Self::parse(&text).map_err(|error| text::mistaken(path, &text).map_or(error, Error::File))
@@ -159,16 +159,17 @@ impl Identity {
         Ok(secret_file::replace(path, &self.to_text()?)?)
     }
 
-    /// Reads what [`Identity::to_secret_text`] gave.
+    /// Parses the output of [`Identity::to_secret_text`].
     ///
     /// # Errors
     ///
-    /// What is wrong with the text.
+    /// If the text is invalid.
     pub fn from_secret_text(text: &str) -> Result<Self, Error> {
         Self::parse(text)
     }
 
-    /// The file's text, for programs that keep identities elsewhere. Whoever reads it signs in the owner's name.
+    /// The file's text, for programs that store identities elsewhere. Anybody who reads it can sign in the owner's
+    /// name.
     ///
     /// # Errors
     ///
@@ -276,12 +277,12 @@ impl Identity {
         &self.address
     }
 
-    /// The key that verifies what it signs.
+    /// The public key that verifies its signatures.
     pub fn verifying_key(&self) -> VerifyingKey {
         self.key.verifying_key()
     }
 
-    /// The digest of that key, by which terms name it.
+    /// The digest of that key, which identifies it in an exchange's terms.
     pub fn key_id(&self) -> KeyId {
         chain::key_id(&self.key.verifying_key())
     }
@@ -296,7 +297,7 @@ impl Identity {
         self.chain.as_ref().ok_or_else(|| Error::NoCertificate(self.address.clone()))
     }
 
-    /// Signs in its name.
+    /// Signs `payload` with this identity's key.
     pub fn sign<P: Payload<Signer = Chain>>(&self, payload: P) -> Result<Signed<P>, Error> {
         Ok(Signed::sign_as(payload, self.chain()?.clone(), &self.key)?)
     }

@@ -4,11 +4,11 @@ use std::{fs, io};
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits until this process is told to end. Once somebody has waited, no such signal ends it by itself any more.
+/// Waits for a termination signal. After the first call, such signals no longer terminate the process by default.
 ///
 /// # Errors
 ///
-/// If the system does not let it listen.
+/// If the signal handlers can't be installed.
 pub async fn wait() -> io::Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -93,7 +93,7 @@ pub use identity::Identity;
 pub use sealed_mail::SealedMail;
 pub use trust::Trust;
 
-/// What this machine's clock says.
+/// The current time, from the system clock.
 pub fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).ok().and_then(Timestamp::from_millis).unwrap_or(Timestamp::EPOCH)

@@ -39,14 +39,14 @@ pub const MEDIA_TYPE: &str = "application/vnd.fairpost.opening";
 /// How many bytes precede the mail.
 pub const HEADER_BYTES: usize = MAGIC.len() + 32 + Salt::SIZE;
 
-/// Why an opening proves nothing.
+/// Why an opening is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// Reading or writing failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The file is something else.
+    /// The file is not an opening.
     #[error(
         "this is not an opening: give the file that `fairpost seal --opening` wrote or your provider sent"
     )]
@@ -77,7 +77,7 @@ pub(crate) fn write_header(
 
 /// Checks `opening` against the commitment in `terms`, copies the mail to `out`, and returns the mail's length.
 ///
-/// Take the terms from a verified proof. What was written to `out` counts only if this returns `Ok`.
+/// Take the terms from a verified proof. What was written to `out` is valid only if this returns `Ok`.
 ///
 /// # Errors
 ///

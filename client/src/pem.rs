@@ -19,13 +19,13 @@ const LINE: usize = 64;
 /// Why a text is not PEM.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A block does not end, or ends as another.
+    /// A block has no END line, or one with a different label.
     #[error("the {label} block has no -----END {label}----- line: the file is truncated")]
     Unended {
         /// Its label.
         label: String,
     },
-    /// What is in a block is no base64.
+    /// A block's content is not valid base64.
     #[error("the {label} block is not valid base64")]
     Base64 {
         /// Its label.

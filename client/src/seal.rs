@@ -31,21 +31,21 @@ pub enum Error {
     /// The identity can't sign.
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// The recipient's card does not convince.
+    /// The recipient's card does not verify.
     #[error(transparent)]
     Card(#[from] card::Error),
-    /// The terms do not go together.
+    /// The terms are inconsistent.
     #[error(transparent)]
     Terms(#[from] terms::Error),
-    /// The cluster would not take them.
+    /// The cluster would reject the terms.
     #[error("the cluster would refuse this mail: {0}")]
     Refused(#[from] evidence::Error),
-    /// The mail was not the same when it was read the second time.
+    /// The mail changed between two reads.
     #[error("the mail changed while it was sealed: first its digest was {first}, then {second}")]
     Changed {
-        /// The content's digest at the first reading.
+        /// The content's digest at the first read.
         first: Digest,
-        /// At the second.
+        /// Its digest at the second read.
         second: Digest,
     },
     /// The mail can't be sealed.
@@ -66,8 +66,8 @@ pub struct Options {
     pub protocol: Protocol,
     /// How long the recipient has to accept, in whole seconds. The default is three days.
     pub lifetime: Span,
-    /// The time of sealing: the terms begin with it, and certificates must be valid at it. None: what this machine's
-    /// clock says when [`seal`] is called.
+    /// The time of sealing: the terms begin with it, and certificates must be valid at it. `None`: the system time when
+    /// [`seal`] is called.
     pub now: Option<Timestamp>,
 }
 
@@ -83,18 +83,18 @@ impl Default for Options {
 pub enum To<'t> {
     /// The owner of a card, as in [`seal`].
     Card(&'t Card),
-    /// Whoever has a valid certificate for an address, as in [`seal_to_address`]. Requires [`Protocol::Cmp1`].
+    /// Anybody with a valid certificate for an address, as in [`seal_to_address`]. Requires [`Protocol::Cmp1`].
     Address(&'t Address),
     /// The holder of one signing key, which may be certified for the address later. Requires [`Protocol::Cmp1`].
     Key(&'t Address, KeyId),
 }
 
-/// What was sealed.
+/// The result of sealing a mail.
 #[derive(Clone, Debug)]
 pub struct Sealed {
     /// The terms.
     pub terms: ExchangeTerms,
-    /// The exchange that they make.
+    /// The exchange that the terms define.
     pub exchange: ExchangeId,
     /// The sender's NRO, which is in the sealed mail, too.
     pub nro: Signed<Nro>,
@@ -124,9 +124,9 @@ pub fn seal(
 
 /// Seals `mail` from `identity` to an address alone: writes the sealed part to `out`.
 ///
-/// Any certificate for the address that the cluster trusts signs the receipt, also one that is issued after the mail
-/// was sealed. Only [`Protocol::Cmp1`] works without the recipient's keys: whoever has the sealed mail can read it once
-/// it is released, so seal with [`seal`] where there is a card. Otherwise it behaves like that function.
+/// Any certificate for the address that the cluster trusts can sign the receipt, even one that is issued after the mail
+/// was sealed. Only [`Protocol::Cmp1`] works without the recipient's keys: anybody with the sealed mail can read it
+/// once it is released, so seal with [`seal`] if you have a card. Otherwise it behaves like that function.
 ///
 /// # Errors
 ///

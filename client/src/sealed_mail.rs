@@ -58,7 +58,7 @@ const EMPTY: &str = "an empty attachment in its place: the file is truncated the
 /// Why a sealed mail is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// There is no sealed part in it.
+    /// The input contains no sealed part.
     #[error(transparent)]
     Mail(#[from] mail::Error),
     /// The sealed part is malformed.
@@ -78,7 +78,7 @@ pub enum Error {
     Body {
         /// The digest that the sender signed.
         expected: Digest,
-        /// The body's.
+        /// The body's actual digest.
         found: Digest,
     },
     /// It could not be spooled.
@@ -161,8 +161,8 @@ impl SealedMail {
         Ok(mail)
     }
 
-    /// The header's bytes: what to save of a mail whose verdict is awaited, for [`SealedMail::read_header`] after a
-    /// restart. They are how the sealed part begins, up to where its content does.
+    /// The header's bytes: the start of the sealed part, up to its content. Save them while waiting for the verdict,
+    /// and pass them to [`SealedMail::read_header`] after a restart.
     pub fn header(&self) -> Vec<u8> {
         let header = letter::write_header(&self.nro);
         // It was read from such a container: so its length fits.
@@ -171,7 +171,7 @@ impl SealedMail {
         [mail::MAGIC, &length, &header, lock].concat()
     }
 
-    /// Whether all of it was read, and the body is the one that the sender signed; not after
+    /// Whether the whole mail was read, and its body is the one that the sender signed. False after
     /// [`SealedMail::read_header`].
     pub const fn is_whole(&self) -> bool {
         self.is_whole
@@ -188,8 +188,8 @@ impl SealedMail {
     /// Checks that the mail is for this cluster, is within its rules, and is from whom it claims: a trusted CA
     /// certifies the sender now.
     ///
-    /// The clock that says `now` may be slow by [`WINDOW`], as for requests: a mail that was sealed up to that much
-    /// later is checked as at that moment.
+    /// As for requests, `now` may be slow by [`WINDOW`]: a mail that was sealed up to that much later is checked at its
+    /// time of sealing.
     pub fn check(&self, trust: &Trust, now: Timestamp) -> Result<(), evidence::Error> {
         self.check_in(trust.view(), now)
     }
@@ -201,7 +201,7 @@ impl SealedMail {
         Ok(())
     }
 
-    /// The lock: in CMP2 out of the copy that `key` opens.
+    /// The lock. In CMP2 it is decrypted from the copy for `key`.
     pub fn lock_for(&self, key: &SealingKey) -> Result<LockedKey, sealed::Error> {
         match &self.lock {
             Some(lock) => lock.stanza.lock_for(key),
@@ -224,22 +224,22 @@ impl SealedMail {
         self.terms().exchange()
     }
 
-    /// The sealed part's length in bytes; the header's, if no more was read.
+    /// The sealed part's length in bytes, or the header's if only that was read.
     pub const fn size(&self) -> u64 {
         self.size
     }
 
-    /// The sealed part, from its first byte on.
+    /// The sealed part, positioned at its start.
     ///
     /// # Errors
     ///
-    /// When it can't be read, or was given up ([`SealedMail::without_part`]).
+    /// When it can't be read, or was discarded ([`SealedMail::without_part`]).
     pub fn part(&mut self) -> io::Result<&mut Spool> {
         self.part_from(0)
     }
 
-    /// Opens it with a token that was verified. What was written to `out` counts only if this returns `Ok`: the mail's
-    /// length.
+    /// Decrypts the mail with a verified token, and returns its length. What was written to `out` is valid only if this
+    /// returns `Ok`.
     pub fn unlock(&mut self, lock: &LockedKey, token: &Token, out: impl Write) -> Result<u64, sealed::Error> {
         let content = self.nro.payload().terms.content;
         let body = self.part_from(self.body)?;

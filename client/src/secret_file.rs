@@ -32,21 +32,21 @@ const OPEN: &str = "/proc/self/fd";
 /// Why a file can't be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system says no.
+    /// An I/O operation failed.
     #[error("{path}: {source}")]
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
-    /// Something is mounted there, as containers do it with single files: no other can take its place.
+    /// The file is a mount point, as single files in containers often are, so it can't be replaced.
     #[error("{path} is a mount point, and can't be replaced: mount its directory, or write elsewhere")]
     Mounted {
         /// The file.
         path: PathBuf,
     },
-    /// Others than its owner may read or write it.
+    /// Users other than its owner can read or write it.
     #[error(
         "{path} has mode {mode:04o}, but contains a secret: run chmod 600 {path}, or name its group in \
          FAIRPOST_SECRETS_GROUP"
@@ -57,7 +57,7 @@ pub enum Error {
         /// Its mode.
         mode: u32,
     },
-    /// It is larger than any that is read.
+    /// It exceeds the size limit.
     #[error("{path} has {found} bytes, the limit is {MAX_SECRET_BYTES}")]
     TooLarge {
         /// The file.
@@ -79,7 +79,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Error> {
     Destination::find(path)?.write(|file| file.write_all(text.as_bytes()))
 }
 
-/// Where a result goes: a file, there already or not, or something else that has a name.
+/// An output path: a new or existing file, or a pipe or device.
 #[derive(Debug)]
 pub struct Destination {
     path: PathBuf,
@@ -88,7 +88,7 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// Finds out whether `path` can be written, and changes nothing. A pipe is waited for until somebody reads it.
+    /// Checks that `path` can be written, and changes nothing. For a pipe, this blocks until it has a reader.
     ///
     /// # Errors
     ///
@@ -132,7 +132,7 @@ impl Destination {
         Ok(Self { path, other: None })
     }
 
-    /// Writes what `fill` writes. A file is made or replaced whole, or not at all, and only its owner may read it.
+    /// Writes what `fill` writes. A file is created or replaced atomically, and only its owner can read it.
     ///
     /// # Errors
     ///
@@ -215,7 +215,7 @@ fn reopen(link: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).open(link)
 }
 
-/// Reads the text in a file, whatever it was saved in, if nobody but its owner may.
+/// Reads a text file, detecting its encoding. Fails if other users have access to it.
 ///
 /// # Errors
 ///

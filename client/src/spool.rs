@@ -17,11 +17,11 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// An empty spool.
+    /// Creates an empty spool.
     ///
     /// # Errors
     ///
-    /// When the directory for temporary files does not take a file; the message names the directory.
+    /// If no file can be created in the temporary directory; the message names the directory.
     pub fn new() -> io::Result<Self> {
         let file = tempfile::tempfile().map_err(in_directory)?;
         // `tempfile` opens with O_TMPFILE, for which the mode is 0666 less the umask.
@@ -29,11 +29,11 @@ impl Spool {
         Ok(Self { file })
     }
 
-    /// A spool that holds all of `input`, ready to be read from its start.
+    /// Copies all of `input` to a new spool, positioned at its start.
     ///
     /// # Errors
     ///
-    /// When `input` can't be read, or the bytes find no room.
+    /// If `input` can't be read, or the spool can't be written.
     pub fn of(mut input: impl Read) -> io::Result<Self> {
         let mut spool = Self::new()?;
         io::copy(&mut input, &mut spool)?;
@@ -41,11 +41,11 @@ impl Spool {
         Ok(spool)
     }
 
-    /// How many bytes it holds.
+    /// Its size in bytes.
     ///
     /// # Errors
     ///
-    /// When the system can't tell.
+    /// If the file's metadata can't be read.
     pub fn size(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }

@@ -22,19 +22,19 @@ pub enum Error {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The text is no trust file.
+    /// The text is not a trust file.
     #[error("the trust file: {0}")]
     Armor(#[from] armor::Error),
-    /// The text holds several, and nothing says which cluster is meant.
+    /// The text contains several trust files.
     #[error("the trust file: expected one cluster, found {found}: leave only the one that you mean")]
     Several {
         /// How many.
         found: usize,
     },
-    /// What it holds can't be trusted.
+    /// The trust file does not verify.
     #[error("the trust file: {0}")]
     Trust(#[from] proto::Error),
 }
@@ -65,7 +65,7 @@ pub fn save(path: &Path, trust: &Trust) -> Result<(), Error> {
     std::fs::write(path, to_text(trust)).map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
-/// Where [`keep`] puts the trust of this cluster.
+/// The path at which [`keep`] caches this cluster's trust.
 pub fn kept(folder: &Path, trust: &Trust) -> PathBuf {
     folder.join(format!("{}.trust", trust.cluster()))
 }

@@ -10,13 +10,13 @@ use zeroize::{Zeroize as _, Zeroizing};
 
 use crate::pem;
 
-/// Why a text holds no certificate chain.
+/// Why a certificate chain can't be read from a text.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not PEM.
     #[error(transparent)]
     Pem(#[from] pem::Error),
-    /// The certificates are none, or no chain.
+    /// The certificates are malformed, or don't form a chain.
     #[error(transparent)]
     Chain(#[from] chain::Error),
 }

@@ -23,13 +23,13 @@ const TAG: &str = "fairpost/approved-proposal/v1";
 /// At least as many as a proposal has operators.
 const MOST: u64 = 64;
 
-/// Why a proposal does not count as approved.
+/// Why a proposal's approvals are rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("approved proposal: {0}")]
     Cbor(#[from] cbor::Error),
-    /// The proposal is none.
+    /// The proposal is invalid.
     #[error(transparent)]
     Proposal(#[from] proposal::Error),
     /// An approval is not well-formed, or its signature does not verify.
@@ -43,7 +43,7 @@ pub enum Error {
         /// What was approved.
         found: Digest,
     },
-    /// Somebody approved who is not asked.
+    /// An approval is signed by a key that is not one of the proposal's operators.
     #[error("{found} is none of the proposal's {operators} operators")]
     NoOperator {
         /// How many there are.
@@ -62,7 +62,7 @@ pub enum Error {
     /// Too few operators agreed.
     #[error("{found} of the proposal's operators approved it, and it takes {expected} approvals")]
     TooFew {
-        /// As many as the proposal itself says.
+        /// The number that the proposal requires.
         expected: u64,
         /// As many as there are.
         found: u64,
@@ -195,7 +195,7 @@ impl ApprovedProposal {
         self.approvals.iter().map(|approval| *approval.signer())
     }
 
-    /// The proposal, if as many of its operators approved as it asks for.
+    /// The proposal, if it has the number of operator approvals that it requires.
     pub fn agreed(&self) -> Result<&Proposal, Error> {
         let (expected, found) = (self.proposal.draft().agreeing, self.approvals.len() as u64);
         if found < expected { Err(Error::TooFew { expected, found }) } else { Ok(&self.proposal) }

@@ -35,7 +35,7 @@ pub enum Error {
     /// There is no such block in it.
     #[error("expected a block that begins with -----BEGIN {expected}-----, found {found}")]
     Missing {
-        /// The label asked for.
+        /// The expected label.
         expected: &'static str,
         /// What begins there instead.
         found: String,
@@ -46,7 +46,7 @@ pub enum Error {
         /// Its label.
         label: &'static str,
     },
-    /// What is in the block is no base64.
+    /// The block's content is not valid base64.
     #[error(
         "the {label} block is damaged, and is no longer valid base64 ({problem}): have it sent again, as a file"
     )]
@@ -90,7 +90,7 @@ pub fn decode(label: &'static str, text: &str) -> Result<Vec<u8>, Error> {
     }))
 }
 
-/// What each block of this label in `text` holds, in their order. What is wrong with one says nothing of the others.
+/// Decodes each block with this label in `text`, in order. An error in one block does not affect the others.
 ///
 /// # Errors
 ///
@@ -208,15 +208,14 @@ fn without_word<'t>(text: &'t str, word: &str) -> Option<&'t str> {
     start.eq_ignore_ascii_case(word).then_some(rest)
 }
 
-/// The text in these bytes as any editor shows it, whatever it was saved in: UTF-8 or UTF-16, with or without a byte
-/// order mark, or Latin-1. Each line ends with LF.
+/// Decodes text in UTF-8 or UTF-16, with or without a byte order mark, or in Latin-1. Line endings are converted to LF.
 pub fn text(bytes: &[u8]) -> String {
     let mut text = String::new();
     append(bytes, &mut text);
     text
 }
 
-/// The same of a secret: no copy of it is left in memory.
+/// Like [`text`], for a secret: no copy of it is left in memory.
 pub fn secret_text(bytes: &[u8]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::new());
     append(bytes, &mut text);

@@ -61,7 +61,7 @@ impl Payload for Binding {
     }
 }
 
-/// That `binding` is `identity`'s, for the TLS key `tls_key`.
+/// Checks that `binding` is signed by `identity`, and is for the TLS key `tls_key`.
 pub fn check(binding: &Signed<Binding>, identity: &VerifyingKey, tls_key: KeyId) -> Result<(), Error> {
     let found = binding.payload().tls_key;
     if found != tls_key {

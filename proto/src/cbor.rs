@@ -32,7 +32,7 @@ pub enum Error {
         /// How many bytes follow.
         count: usize,
     },
-    /// An item of another type stands there.
+    /// The item has an unexpected type.
     #[error("{expected} expected at {at}, found {found}")]
     Type {
         /// Offset of the item.
@@ -50,7 +50,7 @@ pub enum Error {
         /// Its first byte.
         head: u8,
     },
-    /// A map has another key than the format gives it at this place.
+    /// A map has a different key than the format requires at this position.
     #[error("key {expected} expected at {at}, found {found}")]
     Key {
         /// Offset of the key.
@@ -68,7 +68,7 @@ pub enum Error {
         /// The key.
         key: i64,
     },
-    /// An array, map or string has another length than the format gives it.
+    /// An array, map or string has a length that the format does not allow.
     #[error("{what} has length {found}, expected {expected}")]
     Length {
         /// What it is the length of.
@@ -78,7 +78,7 @@ pub enum Error {
         /// The length found.
         found: u64,
     },
-    /// A value is outside the range that the format gives it.
+    /// A value is outside the range that the format allows.
     #[error("{what} is {found}, expected {expected}")]
     Value {
         /// Which value.
@@ -91,7 +91,7 @@ pub enum Error {
     /// The tag in key 0 says that this is something else.
     #[error("this is {found:?}, expected {expected:?}")]
     Tag {
-        /// The tag asked for.
+        /// The expected tag.
         expected: &'static str,
         /// The tag found.
         found: String,
@@ -395,7 +395,7 @@ impl<'b> Reader<'b> {
         self.at
     }
 
-    /// That nothing is left.
+    /// Checks that no input is left.
     pub fn finish(self) -> Result<(), Error> {
         match self.bytes.len() - self.at {
             0 => Ok(()),
@@ -440,7 +440,7 @@ impl Map {
         }
     }
 
-    /// That no key is left.
+    /// Checks that no key is left.
     pub fn finish(self, reader: &Reader<'_>) -> Result<(), Error> {
         if self.left == 0 {
             return Ok(());

@@ -55,7 +55,7 @@ const MOST: u64 = 64;
 /// The largest change that is read at all, with its approvals.
 pub const MAX_BYTES: usize = view::MAX_BYTES + 32 * 1024;
 
-/// Why a change does not count.
+/// Why a change is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -65,10 +65,10 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("change: {0}")]
     Cbor(#[from] cbor::Error),
-    /// What the next view is to be can be none.
+    /// The proposed next view is invalid.
     #[error("change: {0}")]
     Proposal(#[from] proposal::Error),
     /// It is of another cluster.
@@ -87,7 +87,7 @@ pub enum Error {
         /// The name in the change.
         found: String,
     },
-    /// It ends a view that this cluster never had.
+    /// It replaces a view that this cluster never had.
     #[error("the change is to end view {found}, which this cluster does not have as its epoch {epoch}")]
     View {
         /// The epoch that it would end.
@@ -95,7 +95,7 @@ pub enum Error {
         /// The view that it names.
         found: Digest,
     },
-    /// The view that it ends is no longer, or not yet, the newest.
+    /// The view that it replaces is no longer, or not yet, the newest.
     #[error("the change leads to epoch {found}, and the next one is {expected}: make a new change")]
     Epoch {
         /// The next epoch.
@@ -122,7 +122,7 @@ pub enum Error {
         /// When it was to count.
         at: Timestamp,
     },
-    /// It would take the cluster back to a lower level.
+    /// It would downgrade the cluster to a lower level.
     #[error(
         "the change is for feature level {found}, but the cluster is at level {least} already, and cannot be \
              downgraded"
@@ -150,7 +150,7 @@ pub enum Error {
         /// The other one.
         found: PublicKey,
     },
-    /// What the change makes is no view.
+    /// The change results in an invalid view.
     #[error("change: {0}")]
     Next(#[from] view::Error),
     /// An approval is not well-formed, or its signature does not verify.
@@ -172,7 +172,7 @@ pub enum Error {
         /// The one out of place.
         found: KeyId,
     },
-    /// Somebody approved who is not asked.
+    /// An approval is signed by an unauthorized key.
     #[error("{found} is none of the {expected} who may approve a change of this cluster")]
     Stranger {
         /// How many there are.
@@ -183,14 +183,14 @@ pub enum Error {
     /// Too few agreed.
     #[error("{found} approve the change, and it takes {expected} approvals")]
     TooFew {
-        /// As many as the view asks for.
+        /// The number that the view requires.
         expected: usize,
         /// As many as there are.
         found: usize,
     },
 }
 
-/// A well-formed change. Whether it may follow a cluster's view is for [`Change::check`] to say.
+/// A well-formed change. [`Change::check`] verifies that it is a valid successor of a cluster's view.
 #[derive(Clone, Debug)]
 pub struct Change {
     bytes: Vec<u8>,
@@ -204,8 +204,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// The change of this cluster's newest view to what `next` says. It is valid until `until`, which counts in whole
-    /// seconds.
+    /// Creates a change from this cluster's newest view to `next`. It is valid until `until`, in whole seconds.
     ///
     /// # Errors
     ///
@@ -214,7 +213,8 @@ impl Change {
         Self::make(trust, next, until, None)
     }
 
-    /// The same where too few servers are left: none of them has run after `loss`, which counts in whole seconds.
+    /// Like [`Change::new`], for disaster recovery when too few servers are left. None of the servers has run after
+    /// `loss`, which is in whole seconds.
     ///
     /// # Errors
     ///
@@ -291,7 +291,7 @@ impl Change {
         self.epoch
     }
 
-    /// The last second in which it may count.
+    /// The last second in which it is valid.
     pub const fn until(&self) -> Timestamp {
         self.until
     }
@@ -319,7 +319,7 @@ impl Change {
         Ok(self.loss.map(|loss| whole(loss.plus(skew).plus(skew))))
     }
 
-    /// The view that it ends, if it may.
+    /// Checks the change, and returns the view that it replaces.
     ///
     /// # Errors
     ///
@@ -340,11 +340,11 @@ impl Change {
         if found < needed { Err(Error::Staying { needed, found }) } else { Ok(view) }
     }
 
-    /// Whether it may count now: at this time, in a cluster that has come to this level.
+    /// Checks that it can be applied at this time, in a cluster that has reached this level.
     ///
     /// # Errors
     ///
-    /// If it comes too late, was overtaken by another change, or is for a level that can't follow.
+    /// If it has expired, was superseded by another change, or is for a level that can't follow.
     pub fn check_now(&self, trust: &Trust, level: Level, at: Timestamp) -> Result<(), Error> {
         let (expected, found) = (trust.view().epoch().saturating_add(1), self.epoch);
         if expected != found {
@@ -370,7 +370,7 @@ impl Change {
     ///
     /// # Errors
     ///
-    /// If the change may not follow, or the commitment is to another key.
+    /// If the change is not a valid successor, or the commitment is to another key.
     pub fn view(
         &self,
         trust: &Trust,
@@ -488,11 +488,11 @@ impl ApprovedChange {
         writer.finish()
     }
 
-    /// Adds the approval of whoever has this key.
+    /// Adds an approval signed with this key.
     ///
     /// # Errors
     ///
-    /// If the change may not follow, or this one is not asked.
+    /// If the change is not a valid successor, or this key is not authorized to approve it.
     pub fn approve(&mut self, trust: &Trust, key: &SigningKey) -> Result<(), Error> {
         let (signers, _) = upgrade::signers(self.change.check(trust)?);
         let (own, found) = (key.verifying_key(), key_id(&key.verifying_key()));
@@ -523,17 +523,18 @@ impl ApprovedChange {
         &self.change
     }
 
-    /// Who has approved it, as they say.
+    /// The claimed signers of its approvals, unverified.
     pub fn approvers(&self) -> impl Iterator<Item = KeyId> {
         self.approvals.keys().copied()
     }
 
-    /// The change, if it may follow the view that it ends, and enough of those who are asked there agree. Whether it
-    /// still may is for [`Change::check_now`] to say.
+    /// Returns the change, if it is a valid successor of the view that it replaces, and has enough of the approvals
+    /// that this view requires. [`Change::check_now`] checks whether it can still be applied.
     ///
     /// # Errors
     ///
-    /// Those of [`Change::check`]; and if a signature does not verify, is of somebody else, or too few are there.
+    /// Those of [`Change::check`]; and if a signature does not verify or is by an unauthorized key, or there are too
+    /// few.
     pub fn agreed(&self, trust: &Trust) -> Result<&Change, Error> {
         let (signers, expected) = upgrade::signers(self.change.check(trust)?);
         for (found, approval) in &self.approvals {

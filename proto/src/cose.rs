@@ -37,7 +37,7 @@ const INCLUSION: i64 = -1;
 const ED25519: i64 = -19;
 const SIGN1: u64 = 18;
 
-/// The largest envelope that is read at all, if its kind does not say otherwise.
+/// The default size limit of an envelope. A payload type may set another.
 pub const MAX_BYTES: usize = 24 * 1024;
 
 /// What is wrong with a signed object.
@@ -51,13 +51,13 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("malformed: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its `typ` says that it is something else.
     #[error("this is of type {found:?}, expected {expected:?}")]
     Typ {
-        /// The `typ` asked for.
+        /// The expected `typ`.
         expected: &'static str,
         /// The `typ` found.
         found: String,
@@ -68,7 +68,7 @@ pub enum Error {
         /// The COSE algorithm found.
         found: i64,
     },
-    /// Its certificate chain is not one.
+    /// Its certificate chain is malformed.
     #[error("certificate chain: {0}")]
     Chain(#[from] chain::Error),
     /// A value in its payload is not valid.
@@ -96,7 +96,7 @@ pub enum Error {
 pub trait Signer: Sized + Clone {
     /// The label of its protected header.
     const LABEL: i64;
-    /// Whether the label stands before `typ` in the map's order.
+    /// Whether the label sorts before `typ` in the map's order.
     const BEFORE_TYP: bool = Self::LABEL < TYP;
     /// Reads the header's value.
     fn read(reader: &mut Reader<'_>) -> Result<Self, Error>;
@@ -167,7 +167,7 @@ pub trait Payload: Sized {
     fn write(&self, writer: &mut Writer);
 }
 
-/// A well-formed signed object. Whether its signature holds is for [`Signed::verify`] to say.
+/// A well-formed signed object. Its signature is unverified until [`Signed::verify`] is called.
 #[derive(Clone)]
 pub struct Signed<P: Payload> {
     bytes: Vec<u8>,
@@ -222,7 +222,7 @@ impl<P: Payload> Signed<P> {
         &self.payload
     }
 
-    /// Who says to have signed it.
+    /// The claimed signer.
     pub const fn signer(&self) -> &P::Signer {
         &self.signer
     }

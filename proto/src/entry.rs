@@ -31,10 +31,10 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("entry: {0}")]
     Cbor(#[from] cbor::Error),
-    /// Its head is not one.
+    /// Its head is malformed.
     #[error("entry head: {0}")]
     Head(#[from] cose::Error),
     /// Its batch is not the one that was signed.
@@ -103,7 +103,7 @@ impl Payload for Head {
     }
 }
 
-/// What is ordered, with all that is signed in it as it came. Nothing in it is checked yet.
+/// A command in the log, with its signed objects as received. Nothing in it is verified yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
     /// What a party asks for.
@@ -112,7 +112,7 @@ pub enum Command {
     Round(Opening),
     /// The cluster goes to a higher level: an [`ApprovedUpgrade`](crate::upgrade::ApprovedUpgrade).
     Upgrade(Vec<u8>),
-    /// A certificate counts no more: an [`ApprovedRevocation`](crate::revocation::ApprovedRevocation).
+    /// A certificate is revoked: an [`ApprovedRevocation`](crate::revocation::ApprovedRevocation).
     Revoke(Vec<u8>),
 }
 
@@ -149,7 +149,7 @@ impl Opening {
         self.nro.len() + self.statements.iter().chain(evidence).map(Vec::len).sum::<usize>()
     }
 
-    /// The evidence for this verdict, if it is here; there is none for Expired.
+    /// The evidence for this verdict, if present. Expired never has any.
     pub fn evidence(&self, verdict: Verdict) -> Option<&[u8]> {
         match verdict {
             Verdict::Released => self.receipt.as_deref(),

@@ -29,11 +29,11 @@ use crate::trust::Trust;
 use crate::view::View;
 use crate::vote;
 
-/// Why nobody's word says when an epoch begins.
+/// Why the start of an epoch can't be established.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("start of an epoch: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is not well-formed, or its signature does not verify.
@@ -47,13 +47,13 @@ pub enum Error {
         /// What it is.
         found: EpochStart,
     },
-    /// Who signed was no member of the epoch before.
+    /// The signer was not a member of the previous epoch.
     #[error("key {found} has signed, and no member of the epoch before has it")]
     NoMember {
         /// The key.
         found: KeyId,
     },
-    /// Too few members say so.
+    /// Too few members have signed it.
     #[error("{found} members say when the epoch begins, and {expected} are required")]
     TooFew {
         /// As many as make a verdict.
@@ -73,7 +73,7 @@ pub enum Error {
     NoLoss,
 }
 
-/// What a member of the epoch before signs.
+/// What a member of the previous epoch signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
     /// The cluster.
@@ -87,7 +87,7 @@ pub struct EpochStart {
 }
 
 impl EpochStart {
-    /// That the epoch of this view begins then.
+    /// Creates the statement that the epoch of this view begins at `from`.
     pub fn new(view: &View, from: Timestamp) -> Self {
         Self { cluster: view.cluster(), epoch: view.epoch(), view: view.digest(), from }
     }
@@ -122,11 +122,11 @@ impl Payload for EpochStart {
     }
 }
 
-/// When the epoch of this view begins, by the word of the members `before`.
+/// When the epoch of this view begins, according to the signed statements of the members of `before`.
 ///
 /// # Errors
 ///
-/// If too few say so, or they don't say the same.
+/// If there are too few statements, or they disagree.
 pub fn agreed(before: &View, view: &View, starts: &[Signed<EpochStart>]) -> Result<Timestamp, Error> {
     let mut signers = BTreeMap::new();
     for start in starts {
@@ -148,7 +148,7 @@ pub fn agreed(before: &View, view: &View, starts: &[Signed<EpochStart>]) -> Resu
     }
 }
 
-/// Whether what says when an epoch begins ([`begins`]) says that the servers before it are lost.
+/// Whether `said`, the input of [`begins`], states that the previous epoch's servers are lost.
 pub fn is_after_loss(said: &[u8]) -> bool {
     !Reader::new(said).at_array()
 }
@@ -159,12 +159,12 @@ pub fn last_deadline(view: &View, created: Timestamp) -> Timestamp {
     created.plus(rules.longest_lifetime).plus(rules.grace)
 }
 
-/// When the epoch of this trust's newest view begins: by the words of members ([`write_starts`]), or after a loss by
-/// the approved change.
+/// When the epoch of this trust's newest view begins: according to the members' signed statements ([`write_starts`]),
+/// or after a loss according to the approved change.
 ///
 /// # Errors
 ///
-/// If neither says so.
+/// If `said` proves neither.
 pub fn begins(trust: &Trust, said: &[u8]) -> Result<Timestamp, Error> {
     let view = trust.view();
     let before = view.epoch().checked_sub(1).and_then(|before| trust.view_of(before)).ok_or(Error::First)?;

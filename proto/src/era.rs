@@ -29,7 +29,7 @@ pub const LAST: u32 = (1 << 14) - 1;
 /// The most landmarks in a call: enough for any ledger if each is twice as far back as the one before.
 pub const LANDMARKS: usize = 65;
 
-/// Why a call or a start does not count.
+/// Why a [`Call`] or a [`Start`] is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -44,7 +44,7 @@ pub enum Error {
         /// What it is.
         found: EraId,
     },
-    /// Who signed is no member.
+    /// The signer is not a member.
     #[error("key {found} has signed, but belongs to no member")]
     NoMember {
         /// The key.
@@ -131,7 +131,7 @@ pub struct LedgerPoint {
     pub history: Digest,
 }
 
-/// What a member signs that can't continue.
+/// A call for a log reset, signed by a member that can't continue with the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// The era that is to begin.
@@ -149,7 +149,7 @@ impl Call {
     }
 }
 
-/// What the member signs whose turn it is to begin an era.
+/// The start of an era, signed by the member whose turn it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
     /// The era that begins.
@@ -226,7 +226,7 @@ impl Payload for Start {
     }
 }
 
-/// Where an era begins, by a start that holds.
+/// Where an era begins, according to a verified [`Start`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EraOrigin {
     /// The era.
@@ -243,7 +243,7 @@ pub fn starter(view: &View, era: u32) -> u16 {
     u16::try_from(era % members).unwrap_or_default()
 }
 
-/// That this is a member's call for this era; gives the member's place in the view.
+/// Checks that this is a member's call for this era. Returns the member's index in the view.
 ///
 /// # Errors
 ///
@@ -268,11 +268,11 @@ fn signed<P: Payload<Signer = KeyId>>(
     Ok(index)
 }
 
-/// That an era of this view begins so.
+/// Verifies the start of an era of this view.
 ///
 /// # Errors
 ///
-/// If it does not.
+/// If it is invalid.
 pub fn check(view: &View, start: &Signed<Start>) -> Result<EraOrigin, Error> {
     let Start { era: id, chosen, calls } = start.payload();
     let era = id.number;

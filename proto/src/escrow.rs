@@ -33,14 +33,14 @@ const SEALED_PART: usize = 32 + 32 + 16;
 /// As many operators as a view may have.
 const OPERATORS: u64 = Quorum::MAX_SERVERS as u64;
 
-/// Why an escrow is not made or opened.
+/// Why an escrow can't be created or opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("escrow: {0}")]
     Cbor(#[from] cbor::Error),
-    /// A key or the commitment is none.
+    /// A key or the commitment is malformed.
     #[error("escrow: {0}")]
     Key(#[from] threshold::Error),
     /// Nothing can be sealed to an operator's key.
@@ -49,13 +49,13 @@ pub enum Error {
     /// The view names no operators.
     #[error("the cluster has no operators")]
     NoOperators,
-    /// Who wants a part is no operator.
+    /// The key that requests a part is not an operator's.
     #[error("key {0} is no operator's in this epoch")]
     NoOperator(KeyId),
-    /// What is sealed does not open.
+    /// The sealed data does not decrypt.
     #[error("the escrowed share does not open: it is damaged, or from another view")]
     Damaged,
-    /// A part is not one of this escrow.
+    /// A part does not belong to this escrow.
     #[error("key part {0} is of another escrow copy, or damaged")]
     WrongPart(usize),
     /// There are too few parts.
@@ -89,7 +89,7 @@ impl Escrow {
     ///
     /// # Errors
     ///
-    /// If there are none.
+    /// If the view has no operators.
     pub fn seal<R: RngCore + CryptoRng>(
         view: &View,
         member: u16,
@@ -111,7 +111,8 @@ impl Escrow {
         Ok(escrow)
     }
 
-    /// The index of the member whose secret it is. That holds once an operator's [part](Self::part) has opened.
+    /// The index of the member whose secret it is. It is authenticated once an operator's [part](Self::part) has
+    /// opened.
     pub const fn member(&self) -> u16 {
         self.member
     }

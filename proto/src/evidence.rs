@@ -32,7 +32,7 @@ use crate::level::Level;
 use crate::terms::{self, Address, ExchangeTerms};
 use crate::view::View;
 
-/// Why evidence does not count.
+/// Why evidence is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed signed object of its kind, or its signature does not verify.
@@ -101,7 +101,7 @@ pub enum Error {
         /// From `created` to `expires`.
         found: Span,
     },
-    /// The terms say to be made later than now.
+    /// The terms' creation time is in the future.
     #[error("the terms were created at {created}, but it is only {at} (and clocks may differ by {skew})")]
     CreatedLater {
         /// `created` in the terms.
@@ -111,10 +111,10 @@ pub enum Error {
         /// The skew that is allowed.
         skew: Span,
     },
-    /// The sender's certificate ends before the exchange does.
+    /// The sender's certificate expires before the exchange does.
     #[error("the sender's certificate ends at {not_after}, before the terms expire at {expires}")]
     CertificateTooShort {
-        /// When the certificate ends.
+        /// When the certificate expires.
         not_after: Timestamp,
         /// When the terms do.
         expires: Timestamp,
@@ -262,7 +262,7 @@ answer! {
     Refusal, "refusal"
 }
 
-/// A command whose signatures and certificates hold: what [`check`] gives.
+/// A command whose signatures and certificates are verified: the result of [`check`].
 #[derive(Clone, Debug)]
 pub struct Checked {
     /// What it asks for.
@@ -310,8 +310,8 @@ pub fn check_at(
     Ok(Checked { verdict, exchange, nro, evidence })
 }
 
-/// The second half of [`check`]: the evidence for one verdict, as it came, that answers an NRO which [`check_nro`] has
-/// checked at the same time. Gives its digest; none for an expiry.
+/// The second half of [`check`]: checks the evidence for one verdict against an NRO that [`check_nro`] has verified for
+/// the same time. Returns its digest, or `None` for an expiry.
 pub fn check_evidence(
     view: &View,
     verdict: Verdict,

@@ -18,7 +18,7 @@ use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, KeyId};
 use crate::vote;
 
-/// Why a grant does not count.
+/// Why a grant is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed grant, or its signature does not verify.
@@ -70,7 +70,7 @@ impl Payload for Grant {
     }
 }
 
-/// That `grant` is just this one, by `voter`.
+/// Checks that `grant` equals `expected`, and is signed by `voter`.
 pub fn check(grant: &Signed<Grant>, expected: Grant, voter: &VerifyingKey) -> Result<(), Error> {
     let found = *grant.payload();
     if found != expected {

@@ -121,7 +121,7 @@ impl fmt::Display for Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Protocol {
-    /// Locked for the release token alone: whoever holds mail and token can read it.
+    /// Locked for the release token alone: anybody with the mail and the token can read it.
     Cmp1 = 1,
     /// Locked for the recipient's key and the release token: the cluster can't read it.
     Cmp2 = 2,
@@ -164,12 +164,12 @@ impl Timestamp {
     /// 1970-01-01T00:00:00Z.
     pub const EPOCH: Self = Self(0);
 
-    /// The time so many milliseconds after the epoch, or none after [`Timestamp::MAX`].
+    /// The time this many milliseconds after the Unix epoch; `None` if that is after [`Timestamp::MAX`].
     pub const fn from_millis(millis: u64) -> Option<Self> {
         if millis <= Self::MAX.0 { Some(Self(millis)) } else { None }
     }
 
-    /// The time so many seconds after the epoch, or none after [`Timestamp::MAX`].
+    /// The time this many seconds after the Unix epoch; `None` if that is after [`Timestamp::MAX`].
     pub const fn from_seconds(seconds: u64) -> Option<Self> {
         match seconds.checked_mul(1000) {
             Some(millis) => Self::from_millis(millis),

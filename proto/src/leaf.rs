@@ -19,7 +19,7 @@ const KIND_VERDICT: u64 = 1;
 pub struct Round(NonZeroU32);
 
 impl Round {
-    /// The first round: a leader's entry, voted for as it stands.
+    /// The first round, in which members vote for the leader's entry as it is.
     pub const FIRST: Self = Self(NonZeroU32::MIN);
 
     /// The round with this number; none for 0.

@@ -13,10 +13,10 @@ const TAG: &str = "fairpost/sealed/v1";
 /// Why bytes are no header.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("the sealed mail's header: {0}")]
     Cbor(#[from] cbor::Error),
-    /// The NRO in it is none.
+    /// The NRO in it is malformed.
     #[error("the sealed mail's NRO: {0}")]
     Nro(#[from] cose::Error),
 }

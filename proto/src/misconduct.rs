@@ -45,22 +45,22 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("misconduct: {0}")]
     Cbor(#[from] cbor::Error),
-    /// Its genesis and views do not hold together.
+    /// Its genesis and views don't form a valid chain.
     #[error("misconduct: {0}")]
     Trust(#[from] trust::Error),
-    /// One of its statements is not one, or its signature does not verify.
+    /// One of its statements is malformed, or its signature does not verify.
     #[error("misconduct: {0}")]
     Statement(#[from] cose::Error),
-    /// A token is not one, or not the cluster's.
+    /// A token is malformed, or not the cluster's.
     #[error("misconduct: the token: {0}")]
     Token(#[from] threshold::Error),
-    /// A vote's ballot does not hold the leaf.
+    /// A vote's ballot does not include the leaf.
     #[error("misconduct: the vote is not for this leaf: {0}")]
     Ballot(#[from] merkle::Error),
-    /// The statements do not stand in ascending order of their bytes.
+    /// The statements are not in ascending order of their bytes.
     #[error("misconduct: the second statement does not come after the first")]
     Order,
     /// It is about another cluster than the trusted one.
@@ -115,11 +115,11 @@ pub struct LeafVote {
     pub leaf: Leaf,
     /// The vote.
     pub vote: Signed<Vote>,
-    /// That the leaf stands in the vote's ballot.
+    /// The proof that the vote's ballot includes the leaf.
     pub proof: InclusionProof,
 }
 
-/// The cluster's word on an exchange.
+/// The cluster's signature on an exchange's verdict.
 #[derive(Clone, Copy, Debug)]
 pub struct Signature {
     /// The exchange.
@@ -155,9 +155,9 @@ pub enum Culprit {
         /// The epoch in which it signed (the first of the two statements).
         epoch: u32,
     },
-    /// So many members together, unnamed: as many as it takes to make two tokens.
+    /// A group of unnamed members: as many as are required to create two tokens.
     Members {
-        /// At least so many.
+        /// Their minimum number.
         at_least: usize,
     },
 }
@@ -186,7 +186,7 @@ pub struct VerifiedMisconduct {
     pub second: String,
 }
 
-/// A well-formed proof of misconduct. Whether it convicts is for [`verify`] to say.
+/// A well-formed proof of misconduct. It is unverified until [`verify`] is called.
 #[derive(Clone, Debug)]
 pub struct Misconduct {
     /// The cluster's genesis and views.
@@ -266,8 +266,8 @@ impl Misconduct {
         Self::read(bytes, Trust::parse)
     }
 
-    /// The same for a judge, who trusts in the cluster `trusted`. Of another cluster it reads no views, which could
-    /// cost a judge minutes: such a proof is good for nothing but to be refused by [`verify`].
+    /// Like [`Misconduct::parse`], for a verifier that trusts the cluster `trusted`. It skips the views of any other
+    /// cluster, which could take minutes to check: [`verify`] rejects such a proof anyway.
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
         Self::read(bytes, |trust| Trust::parse_for(trust, trusted))
     }

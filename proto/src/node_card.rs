@@ -17,12 +17,12 @@ pub enum Error {
     /// It is not a well-formed card, or its signature does not verify.
     #[error("node card: {0}")]
     Cose(#[from] cose::Error),
-    /// It says to be signed by another key than the one that it names.
+    /// Its claimed signer differs from the key that it names.
     #[error("the card names key {expected}, and is signed by {found}")]
     Signer {
         /// The key that it names.
         expected: KeyId,
-        /// The key that it says to be signed by.
+        /// The claimed signer.
         found: KeyId,
     },
 }

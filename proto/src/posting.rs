@@ -47,13 +47,13 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("posting: {0}")]
     Cbor(#[from] cbor::Error),
-    /// Its genesis and views do not hold together.
+    /// Its genesis and views don't form a valid chain.
     #[error("posting: {0}")]
     Trust(#[from] trust::Error),
-    /// A posting is not one, or its signature does not verify.
+    /// A posting is malformed, or its signature does not verify.
     #[error("posting: {0}")]
     Cose(#[from] cose::Error),
     /// It is about another cluster than the trusted one.
@@ -83,7 +83,7 @@ pub enum Error {
         /// The one in the posting.
         found: Digest,
     },
-    /// The postings do not stand in ascending order of their signers, so that one may be there twice.
+    /// The postings are not in strictly ascending order of their signers, so there may be duplicates.
     #[error("posting: the signers are not sorted: {found} does not come after {before}")]
     Order {
         /// The signer before.
@@ -99,7 +99,7 @@ pub enum Error {
         /// How many there are.
         found: usize,
     },
-    /// The NRO does not count.
+    /// The NRO is invalid.
     #[error("posting: {0}")]
     Nro(#[from] evidence::Error),
     /// The mail at hand is another one, or none.
@@ -107,7 +107,7 @@ pub enum Error {
     Mail(verify::Error),
 }
 
-/// That a server was shown an NRO, and when.
+/// A server's statement that it was shown an NRO, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Posting {
     /// The cluster.
@@ -143,7 +143,7 @@ impl Payload for Posting {
     }
 }
 
-/// That this is a member's posting of just this NRO. Gives the member's place in the view.
+/// Checks that this is a member's posting of exactly this NRO. Returns the member's index in the view.
 ///
 /// # Errors
 ///
@@ -165,7 +165,7 @@ pub fn check(view: &View, nro: Digest, signed: &Signed<Posting>) -> Result<u16, 
     Ok(place)
 }
 
-/// What shows a judge that a mail was posted. Whether it convinces is for [`verify`](Self::verify) to say.
+/// A proof that a mail was posted. It is unverified until [`verify`](Self::verify) is called.
 #[derive(Clone, Debug)]
 pub struct PostingProof {
     trust: Trust,
@@ -174,7 +174,7 @@ pub struct PostingProof {
     postings: Vec<Signed<Posting>>,
 }
 
-/// What is proved.
+/// What a verified proof of posting establishes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct VerifiedPosting {
@@ -248,11 +248,11 @@ impl PostingProof {
         Ok(Self { trust, nro, postings })
     }
 
-    /// What it proves.
+    /// Verifies the proof, and returns what it establishes.
     ///
     /// # Errors
     ///
-    /// If that is nothing.
+    /// If it is invalid.
     pub fn verify(&self, trusted: &Trust) -> Result<VerifiedPosting, Error> {
         let (expected, found) = (trusted.cluster(), self.trust.cluster());
         if expected != found {
@@ -280,7 +280,7 @@ impl PostingProof {
         Ok(VerifiedPosting { cluster, epoch, terms, exchange, time, witnesses })
     }
 
-    /// That the sealed mail in `container` is the one that was posted.
+    /// Checks that the sealed mail in `container` is the one that was posted.
     ///
     /// # Errors
     ///

@@ -27,19 +27,19 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("proof: {0}")]
     Cbor(#[from] cbor::Error),
-    /// Its genesis and views do not hold together.
+    /// Its genesis and views don't form a valid chain.
     #[error("proof: {0}")]
     Trust(#[from] trust::Error),
-    /// Its certificate is not one.
+    /// Its quorum certificate is malformed.
     #[error("proof: {0}")]
     Certificate(#[from] vote::Error),
-    /// Its token is not one.
+    /// Its token is malformed.
     #[error("proof: the token: {0}")]
     Token(#[from] threshold::Error),
-    /// The lock that it discloses is not one.
+    /// The lock that it discloses is malformed.
     #[error("proof: the disclosed lock: {0}")]
     Disclosure(#[from] lock::Error),
 }
@@ -62,7 +62,7 @@ impl Claim {
     }
 }
 
-/// A well-formed proof. Whether it convinces is for [`crate::verify::verify`] to say.
+/// A well-formed proof. It is unverified until [`crate::verify::verify`] is called.
 #[derive(Clone, Debug)]
 pub struct Proof {
     /// What it is meant to show.
@@ -99,8 +99,8 @@ impl Proof {
         Self::read(bytes, Trust::parse)
     }
 
-    /// The same for a judge, who trusts in the cluster `trusted`. Of another cluster it reads no views, which could
-    /// cost a judge minutes: such a proof is good for nothing but to be refused by [`crate::verify::verify`].
+    /// Like [`Proof::parse`], for a verifier that trusts the cluster `trusted`. It skips the views of any other
+    /// cluster, which could take minutes to check: [`crate::verify::verify`] rejects such a proof anyway.
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
         Self::read(bytes, |trust| Trust::parse_for(trust, trusted))
     }

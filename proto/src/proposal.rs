@@ -43,7 +43,7 @@ pub struct Draft {
     pub operators: Vec<VerifyingKey>,
     /// How many operators must agree on a change.
     pub agreeing: u64,
-    /// Whose certificates count.
+    /// The trusted CAs.
     pub anchors: Vec<Anchor>,
     /// Who may read leaves, votes and roots.
     pub auditors: Vec<VerifyingKey>,

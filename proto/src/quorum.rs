@@ -15,7 +15,7 @@ pub enum Error {
         /// The number asked for.
         n: usize,
     },
-    /// So few servers can't stand so many compromised ones.
+    /// There are too few servers to tolerate this many compromised ones.
     #[error("{n} servers can't stand {f} compromised ones: that takes at least {needed}")]
     Faults {
         /// How many servers.
@@ -47,7 +47,7 @@ impl Quorum {
         if n < needed { Err(Error::Faults { n, f, needed }) } else { Ok(Self { n, f }) }
     }
 
-    /// The most compromised servers that a cluster of `n` stands: ⌊(n − 1) / 3⌋.
+    /// The maximum number of compromised servers that a cluster of `n` tolerates: ⌊(n − 1) / 3⌋.
     pub const fn most_faults(n: usize) -> usize {
         n.saturating_sub(1) / 3
     }
@@ -67,9 +67,9 @@ impl Quorum {
         (self.n + self.f) / 2 + 1
     }
 
-    /// How many servers must say that they hold nothing of an exchange before it is trusted that no token had been
-    /// made: n − (q − f) + 1. Of the `q` whose shares made one, at least `q − f` are honest and hold what it rests on;
-    /// so only the others, n − (q − f) at most, could say so.
+    /// How many servers must report that they have no record of an exchange to rule out that a token exists: n − (q −
+    /// f) + 1. Of the `q` servers whose shares made a token, at least `q − f` are honest and have its record, so at
+    /// most n − (q − f) could deny it.
     pub const fn denials(self) -> usize {
         self.n - (self.q() - self.f) + 1
     }

@@ -28,7 +28,7 @@ use crate::view::View;
 /// How far a request's time may lie from the server's clock, either way.
 pub const WINDOW: Span = Span::from_seconds(300);
 
-/// Why a request is not taken.
+/// Why a request is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed request, or its signature does not verify.
@@ -42,7 +42,7 @@ pub enum Error {
         /// The cluster in the request.
         found: ClusterId,
     },
-    /// It asks for something else than the call that carried it.
+    /// It is signed for a different method than the call that carried it.
     #[error("the request is to {found}, but came with a call to {expected}")]
     Method {
         /// The call.
@@ -58,7 +58,7 @@ pub enum Error {
         /// The exchange in the request.
         found: ExchangeId,
     },
-    /// What came with it is not what was signed.
+    /// The data that accompanies it is not what was signed.
     #[error("what came with the request has digest {found}, but the request was signed for {expected}")]
     Body {
         /// The digest in the request.
@@ -76,7 +76,7 @@ pub enum Error {
         /// The server's clock.
         server: Timestamp,
     },
-    /// Its signer is no party that may ask for this.
+    /// Its signer is not authorized for this method.
     #[error("{method} is for the {party}, and key {found} is not theirs")]
     Stranger {
         /// What was asked.
@@ -159,9 +159,9 @@ pub fn body_digest(nro: &[u8], evidence: Option<&[u8]>) -> Digest {
     Digest::of(&Writer::new().array(2).bytes(nro).bytes_or_null(evidence).finish())
 }
 
-/// Checks that `bytes` is a request by a party of `nro`'s exchange, for `method`, with just this NRO and evidence.
+/// Checks that `bytes` is a request by a party of `nro`'s exchange, for `method`, with exactly this NRO and evidence.
 ///
-/// Whether the NRO itself counts is a question of its own: [`crate::evidence::check_nro`].
+/// The NRO itself is verified separately, by [`crate::evidence::check_nro`].
 pub fn check(
     view: &View,
     method: Method,
@@ -212,8 +212,8 @@ pub fn check(
     Ok(signed)
 }
 
-/// Whether a CA of the view has certified the key that signed a request which [`check`] has taken: now, or when the
-/// terms were made.
+/// Whether a CA of the view certifies the key that signed a request, either now or when the terms were created. The
+/// request must have passed [`check`].
 pub fn is_certified(view: &View, request: &Signed<Request>, nro: &Signed<Nro>, server: Timestamp) -> bool {
     let (signer, terms) = (request.signer(), &nro.payload().terms);
     let address = terms.recipient.address.as_str();

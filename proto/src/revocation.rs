@@ -27,14 +27,14 @@ use crate::view::View;
 /// At least as many as a view has operators, or members, and a CA.
 const MOST: u64 = 65;
 
-/// Why a revocation does not count.
+/// Why a revocation is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("revocation: {0}")]
     Cbor(#[from] cbor::Error),
-    /// What it revokes is no certificate.
+    /// The certificate to revoke is malformed.
     #[error("revocation: {0}")]
     Certificate(#[from] chain::Error),
     /// An approval is not well-formed, or its signature does not verify.
@@ -62,7 +62,7 @@ pub enum Error {
         /// The one out of place.
         found: KeyId,
     },
-    /// Somebody approved who is not asked.
+    /// An approval is signed by an unauthorized key.
     #[error(
         "{found} is neither the CA that issued the certificate nor one of the {expected} who may revoke it"
     )]
@@ -77,7 +77,7 @@ pub enum Error {
         "{found} approve the revocation, and {expected} are required, or the CA that issued the certificate"
     )]
     TooFew {
-        /// As many as the view asks for.
+        /// The number that the view requires.
         expected: usize,
         /// As many as there are.
         found: usize,
@@ -122,24 +122,24 @@ pub struct ApprovedRevocation {
 }
 
 impl ApprovedRevocation {
-    /// Of this certificate, DER, which nobody has approved yet.
+    /// Creates an unapproved revocation of this certificate (DER).
     ///
     /// # Errors
     ///
-    /// If it is none.
+    /// If the certificate is malformed.
     pub fn new(cluster: ClusterId, certificate: Vec<u8>) -> Result<Self, Error> {
         Chain::parse(vec![certificate.clone()])?;
         let revocation = Revocation { cluster, certificate: Digest::of(&certificate) };
         Ok(Self { certificate, revocation, approvals: BTreeMap::new(), crl: None })
     }
 
-    /// Adds the approval of whoever has this key.
+    /// Adds an approval signed with this key.
     pub fn approve(&mut self, key: &SigningKey) {
         let signer = key_id(&key.verifying_key());
         self.approvals.insert(signer, Signed::sign(self.revocation, signer, key));
     }
 
-    /// Has the CA's revocation list, DER, take the place of all approvals.
+    /// Replaces all approvals with the CA's revocation list (DER).
     #[must_use]
     pub fn with_crl(self, crl: Vec<u8>) -> Self {
         Self { approvals: BTreeMap::new(), crl: Some(crl), ..self }
@@ -231,11 +231,11 @@ impl ApprovedRevocation {
         Ok(approved)
     }
 
-    /// What is revoked, if those agree in this view who have to.
+    /// The revocation, if it is authorized as this view requires.
     ///
     /// # Errors
     ///
-    /// If they don't.
+    /// If it is not.
     pub fn agreed(&self, view: &View) -> Result<Revocation, Error> {
         let expected = Revocation { cluster: view.cluster(), ..self.revocation };
         if expected != self.revocation {

@@ -39,7 +39,7 @@ pub struct Statement {
     pub exchange: ExchangeId,
     /// The round that it may open: 2 or later.
     pub round: Round,
-    /// The certificate of the highest round that the author holds for the exchange, or else one that it has inherited
+    /// The certificate of the highest round that the author has for the exchange, or else one that it has inherited
     /// from an earlier epoch.
     pub certificate: Option<Certificate>,
     /// When the author first saw a receipt for the exchange.

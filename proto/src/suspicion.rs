@@ -19,7 +19,7 @@ use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, KeyId};
 use crate::vote;
 
-/// Why a suspicion does not count.
+/// Why a suspicion is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not a well-formed suspicion, or its signature does not verify.
@@ -41,7 +41,7 @@ pub enum Error {
         /// The suspicion's.
         found: u32,
     },
-    /// Who signed, or who is suspected, is no member.
+    /// The signer or the suspect is not a member.
     #[error("{role} has key {found}, which belongs to no member")]
     NoMember {
         /// Whose key it is.
@@ -104,7 +104,7 @@ pub struct Checked {
     pub term: u64,
 }
 
-/// That a member of `members`, in their order in the view, says this about another one, in this cluster and epoch.
+/// Checks that one of `members`, given in the view's order, signed this about another, for this cluster and epoch.
 pub fn check(
     suspicion: &Signed<Suspicion>,
     cluster: ClusterId,

@@ -18,10 +18,10 @@ const TAG: &str = "fairpost/terms/v1";
 /// What is wrong with terms.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// They are not the deterministic CBOR that the format gives.
+    /// They are not the canonical CBOR that the format requires.
     #[error("terms: {0}")]
     Cbor(#[from] cbor::Error),
-    /// An address is not one.
+    /// An address is invalid.
     #[error("{0}")]
     Address(#[from] AddressError),
     /// The deadline does not lie after the creation.
@@ -137,9 +137,9 @@ pub struct Fields {
     pub cluster: ClusterId,
     /// Random: no two exchanges have the same.
     pub nonce: [u8; 16],
-    /// Who sends.
+    /// The sender.
     pub sender: Sender,
-    /// Who receives.
+    /// The recipient.
     pub recipient: Recipient,
     /// SHA-256(salt ‖ mail).
     pub content: Digest,

@@ -19,7 +19,7 @@ use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, KeyId};
 use crate::vote;
 
-/// Why a transfer does not count.
+/// Why a leadership transfer is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -72,7 +72,7 @@ impl Payload for Transfer {
     }
 }
 
-/// That `transfer` is just this one, by `leader`.
+/// Checks that `transfer` equals `expected`, and is signed by `leader`.
 pub fn check(transfer: &Signed<Transfer>, expected: Transfer, leader: &VerifyingKey) -> Result<(), Error> {
     let found = *transfer.payload();
     if found != expected {

@@ -27,10 +27,10 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("trust: {0}")]
     Cbor(#[from] cbor::Error),
-    /// A view is not one.
+    /// A view is invalid.
     #[error("epoch {epoch}: {source}")]
     View {
         /// Which view; 0 is the genesis.
@@ -38,7 +38,7 @@ pub enum Error {
         /// What is wrong with it.
         source: view::Error,
     },
-    /// A token is not one, or not the key's over this view.
+    /// A token is malformed, or is not the cluster key's signature on this view.
     #[error("the token over epoch {epoch}: {source}")]
     Token {
         /// Which view.
@@ -98,8 +98,8 @@ impl Trust {
         Self::read(bytes, None)
     }
 
-    /// The same for who trusts in the cluster `trusted`. Of another one only the genesis is read: anybody can fill a
-    /// file with views of a cluster of their own, and to check them all takes long.
+    /// Like [`Trust::parse`], for a caller that trusts the cluster `trusted`. For any other cluster only the genesis is
+    /// read, because anybody can fill a file with their own cluster's views, and verifying them all is slow.
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
         Self::read(bytes, Some(trusted))
     }
@@ -153,7 +153,7 @@ impl Trust {
         Ok(())
     }
 
-    /// The same as it was in this epoch, if there was such.
+    /// This trust as it was in `epoch`; `None` if it has no such epoch.
     pub fn at(&self, epoch: u32) -> Option<Self> {
         let views: Vec<_> = self.views.iter().take(epoch as usize + 1).cloned().collect();
         let current = self.view_of(epoch)?.clone();

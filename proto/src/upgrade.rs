@@ -26,11 +26,11 @@ use crate::vote;
 /// At least as many as a view has operators, or members.
 const MOST: u64 = 64;
 
-/// Why an upgrade does not count.
+/// Why an upgrade is rejected.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("upgrade: {0}")]
     Cbor(#[from] cbor::Error),
     /// An approval is not well-formed, or its signature does not verify.
@@ -52,7 +52,7 @@ pub enum Error {
         /// The one out of place.
         found: KeyId,
     },
-    /// Somebody approved who is not asked.
+    /// An approval is signed by an unauthorized key.
     #[error("{found} is none of the {expected} who may approve an upgrade of this cluster")]
     Stranger {
         /// How many there are.
@@ -63,7 +63,7 @@ pub enum Error {
     /// Too few agreed.
     #[error("{found} approve the upgrade, and it takes {expected} approvals")]
     TooFew {
-        /// As many as the view asks for.
+        /// The number that the view requires.
         expected: usize,
         /// As many as there are.
         found: usize,
@@ -132,7 +132,7 @@ pub struct ApprovedUpgrade {
 }
 
 impl ApprovedUpgrade {
-    /// With the approval of whoever has this key.
+    /// Creates it with one approval, signed with this key.
     pub fn new(upgrade: Upgrade, key: &SigningKey) -> Self {
         let signer = key_id(&key.verifying_key());
         Self { upgrade, approvals: BTreeMap::from([(signer, Signed::sign(upgrade, signer, key))]) }
@@ -143,7 +143,7 @@ impl ApprovedUpgrade {
         &self.upgrade
     }
 
-    /// Who has approved it, as they say.
+    /// The claimed signers of its approvals, unverified.
     pub fn approvers(&self) -> impl Iterator<Item = KeyId> {
         self.approvals.keys().copied()
     }
@@ -201,11 +201,11 @@ impl ApprovedUpgrade {
         Ok(approved)
     }
 
-    /// The level to which this view's cluster goes, if enough of those who are asked agree.
+    /// The level to which this view's cluster upgrades, if there are enough authorized approvals.
     ///
     /// # Errors
     ///
-    /// If they don't, or this program does not know the level.
+    /// If there are not, or this program does not support the level.
     pub fn agreed(&self, view: &View) -> Result<Level, Error> {
         let expected = Upgrade { cluster: view.cluster(), epoch: view.epoch(), ..self.upgrade };
         if expected != self.upgrade {

@@ -61,10 +61,10 @@ pub enum Error {
         /// The votes' epoch.
         found: u32,
     },
-    /// Step 2: the NRO does not count.
+    /// Step 2: the NRO is invalid.
     #[error("NRO: {0}")]
     Nro(evidence::Error),
-    /// Step 3: the evidence does not count.
+    /// Step 3: the evidence is invalid.
     #[error("evidence: {0}")]
     Evidence(evidence::Error),
     /// Step 4: the leaf is about another exchange.
@@ -195,7 +195,7 @@ pub struct Report {
 
 /// Steps 1 to 5: everything but the content.
 ///
-/// `Ok` says nothing of a claim of fraud, which is about the content: who has no mail to go on with
+/// `Ok` does not confirm a claim of fraud, which is about the content. A caller that has no mail for
 /// [`verify_with_mail`] must answer such a claim with [`Error::FraudUnseen`].
 pub fn verify(proof: &Proof, trusted: &Trust) -> Result<Report, Error> {
     let view = step_trust(proof, trusted)?;
@@ -220,8 +220,8 @@ pub fn verify(proof: &Proof, trusted: &Trust) -> Result<Report, Error> {
     })
 }
 
-/// All steps. `container` is the sealed part of the mail, from its magic on; the opened mail goes to `out`, and must be
-/// thrown away unless the answer is `Ok` and [`Opening::Shown`].
+/// All steps. `container` is the sealed part of the mail, starting with its magic bytes; the opened mail goes to `out`,
+/// and must be discarded unless the result is `Ok` and [`Opening::Shown`].
 pub fn verify_with_mail<R: Read + Seek, W: Write>(
     proof: &Proof,
     trusted: &Trust,
@@ -257,7 +257,7 @@ pub fn verify_with_mail<R: Read + Seek, W: Write>(
 }
 
 /// Opens the sealed mail in `container` with the release token, which the caller has checked, and compares its content
-/// with what the terms commit to. In CMP2 `lock` is the one out of a party's own copy. Gives the mail's length.
+/// with what the terms commit to. In CMP2 `lock` is decrypted from a party's own copy. Returns the mail's length.
 pub fn open<R: Read + Seek, W: Write>(
     mut container: R,
     terms: &ExchangeTerms,
@@ -298,7 +298,7 @@ pub(crate) fn find_body<R: Read + Seek>(container: &mut R, expected: Digest) -> 
     Ok(start)
 }
 
-/// That `token` is the cluster's for this verdict on this exchange.
+/// Checks that `token` is the cluster's signature for this verdict on this exchange.
 pub fn check_token(
     key: &PublicKey,
     cluster: ClusterId,

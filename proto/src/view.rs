@@ -45,16 +45,16 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("view: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its numbers of servers do not go together.
     #[error("view: {0}")]
     Quorum(#[from] quorum::Error),
-    /// Its commitment is not one.
+    /// Its commitment is malformed.
     #[error("view: {0}")]
     Commitment(#[from] threshold::Error),
-    /// A trust anchor is not one.
+    /// A trust anchor is invalid.
     #[error("trust anchor {place}: {source}")]
     Anchor {
         /// Its place.
@@ -76,12 +76,12 @@ pub enum Error {
         /// What is wrong.
         problem: &'static str,
     },
-    /// A CA that counts from a later level on only.
+    /// A CA requires a higher level.
     #[error("the CA {subject} requires feature level {needed}, and this cluster is at level {found}")]
     Authority {
         /// Its name.
         subject: String,
-        /// The level that it takes.
+        /// The required level.
         needed: Level,
         /// The view's.
         found: u16,
@@ -185,7 +185,7 @@ pub struct ClusterConfig {
     pub operators: Vec<VerifyingKey>,
     /// How many operators must agree on a change.
     pub agreeing: u64,
-    /// Whose certificates count.
+    /// The trusted CAs.
     pub anchors: Vec<Anchor>,
     /// Who may read leaves, votes and roots.
     pub auditors: Vec<VerifyingKey>,
@@ -388,7 +388,7 @@ impl View {
         Some((index as u16, self.body.members.get(index)?))
     }
 
-    /// Whose certificates count.
+    /// The trusted CAs.
     pub fn anchors(&self) -> &[Anchor] {
         &self.body.anchors
     }

@@ -30,10 +30,10 @@ use crate::view::View;
 /// Why votes make no certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("certificate: {0}")]
     Cbor(#[from] cbor::Error),
-    /// A vote is not one, or its signature does not verify.
+    /// A vote is malformed, or its signature does not verify.
     #[error("vote {place}: {source}")]
     Vote {
         /// Its place in the certificate, from 0.
@@ -41,7 +41,7 @@ pub enum Error {
         /// What is wrong with it.
         source: cose::Error,
     },
-    /// The votes do not stand in ascending order of their signers, so that one may be there twice.
+    /// The votes are not in strictly ascending order of their signers, so there may be duplicates.
     #[error("the votes are not sorted: vote {place} is by {found}, which does not come after {before}")]
     Order {
         /// Its place in the certificate.
@@ -81,7 +81,7 @@ pub enum Error {
         /// The view's epoch.
         epoch: u32,
     },
-    /// A vote's ballot does not hold the leaf.
+    /// A vote's ballot does not include the leaf.
     #[error("vote {place} is not for this leaf: {source}")]
     Ballot {
         /// Its place.
@@ -165,7 +165,7 @@ pub fn read_epoch(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {
     })
 }
 
-/// Well-formed votes for a leaf. Whether they are a quorum's is for [`Certificate::check`] to say.
+/// Well-formed votes for a leaf. [`Certificate::check`] verifies that they form a quorum.
 #[derive(Clone, Debug)]
 pub struct Certificate {
     leaf: Leaf,
@@ -173,7 +173,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// The certificate of `leaf` with these votes and the proofs that their ballots hold it.
+    /// The certificate of `leaf` with these votes and the proofs that their ballots include it.
     pub fn new(leaf: Leaf, mut votes: Vec<(Signed<Vote>, InclusionProof)>) -> Self {
         votes.sort_by_key(|(vote, _)| *vote.signer());
         Self { leaf, votes }
@@ -189,7 +189,7 @@ impl Certificate {
         self.votes.iter().map(|(vote, _)| vote)
     }
 
-    /// The votes with the proofs that the leaf stands in their ballots, by ascending signer.
+    /// The votes with the proofs that their ballots include the leaf, by ascending signer.
     pub fn proved_votes(&self) -> impl Iterator<Item = &(Signed<Vote>, InclusionProof)> {
         self.votes.iter()
     }
@@ -231,7 +231,7 @@ impl Certificate {
         Ok(Self { leaf, votes })
     }
 
-    /// That these are votes of a quorum of `view` for the leaf.
+    /// Checks that a quorum of `view` has voted for the leaf.
     pub fn check(&self, view: &View) -> Result<(), Error> {
         let (hash, needed) = (self.leaf.hash(), view.quorum().q());
         let mut last: Option<KeyId> = None;

@@ -12,7 +12,7 @@ use krilla::image::Image;
 #[error("{0}")]
 pub struct SettingError(pub(super) String);
 
-/// Who issues a certificate, or for whom. Nothing proves it.
+/// The issuer of a certificate, or the issuer's customer. This information is not verified.
 #[derive(Clone, Debug)]
 pub struct Brand {
     pub(super) name: String,
@@ -24,7 +24,7 @@ pub struct Brand {
 }
 
 impl Brand {
-    /// A name alone.
+    /// Creates a brand that has only a name.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), logo: None, color: None, help: None, links: Vec::new() }
     }
@@ -70,9 +70,9 @@ impl fmt::Debug for Logo {
 }
 
 impl Logo {
-    /// The largest file, in bytes.
+    /// The maximum file size, in bytes.
     pub const MAX_BYTES: usize = 256 << 10;
-    /// The most pixels on each side.
+    /// The maximum width and height, in pixels.
     pub const MAX_SIDE: u32 = 2000;
 
     /// Checks and decodes an image file.
@@ -111,7 +111,7 @@ impl Logo {
         Ok(Self { bytes, media_type, image })
     }
 
-    /// The file as it was given.
+    /// The original file.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
@@ -137,7 +137,7 @@ impl TimeZone {
     ///
     /// # Errors
     ///
-    /// If there is none.
+    /// If the zone is unknown.
     pub fn new(name: &str) -> Result<Self, SettingError> {
         let unknown =
             |_| SettingError(format!("unknown time zone {name:?}: use an IANA name such as Europe/Rome"));

@@ -2,13 +2,13 @@
 
 use fairpost_proto::ids::Timestamp;
 
-/// What a provider did for a mail. Posting and verdict are no events: they come from the proofs.
+/// What a provider did for a mail. Posting and verdict are not events: they come from the proofs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum EventKind {
     /// It received the mail from the sender.
     Submitted,
-    /// It handed the invitation to a mail server.
+    /// It submitted the invitation to a mail server.
     InvitationSent,
     /// A mail server reported that the invitation is delayed.
     InvitationDelayed,
@@ -39,7 +39,7 @@ impl EventKind {
     }
 }
 
-/// One line of the time line. Nothing proves it, which the page says.
+/// One entry of the timeline. The page marks it as unproven.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub(super) time: Timestamp,

@@ -55,18 +55,18 @@ use crate::authentication::Method;
 use crate::opening;
 use facts::Facts;
 
-/// The most bytes of sealed part and opening that fit into a certificate together.
+/// The maximum combined size of the sealed part and the opening in a certificate, in bytes.
 pub const MAX_SEALED: usize = 64 << 20;
 
 /// The tag "self-described CBOR" (RFC 8949 §3.4.6), with which `posting.cbor` begins. Older readers refuse a PDF with
 /// two proofs; this makes them skip the second.
 pub const SELF_DESCRIBED: &[u8] = b"\xD9\xD9\xF7";
 
-/// Why there is no certificate.
+/// Why a certificate can't be written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The proof does not verify, or the mail is not the one that it is about.
+    /// The proof does not verify, or is about a different mail.
     #[error(transparent)]
     Proof(#[from] verify::Error),
     /// It is the recipient's proof of the sender's fraud.
@@ -84,7 +84,7 @@ pub enum Error {
     /// The mail can't be read.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The document does not conform to PDF/A-3: a fault of this library.
+    /// The document does not conform to PDF/A-3: a bug in this library.
     #[error("the certificate could not be written: {0}")]
     Document(String),
     /// The proof of posting is not valid.
@@ -143,7 +143,8 @@ impl std::fmt::Debug for Certificate<'_> {
 }
 
 impl<'c> Certificate<'c> {
-    /// A certificate of what `proof` proves to those who trust `trust`, in English and without a subject.
+    /// Creates a certificate for `proof`, which is verified against `trust`. By default it is in English and has no
+    /// subject.
     pub const fn new(proof: &'c Proof, trust: &'c Trust) -> Self {
         Self::of(Basis::Verdict(proof), trust)
     }
@@ -175,20 +176,20 @@ impl<'c> Certificate<'c> {
         }
     }
 
-    /// The same in another language.
+    /// Sets the language.
     #[must_use]
     pub const fn language(self, language: Language) -> Self {
         Self { language, ..self }
     }
 
-    /// The same with the mail's subject. Nothing proves it, which the page says as well.
+    /// Prints the mail's subject, which the page marks as unproven.
     #[must_use]
     pub const fn subject(self, subject: &'c str) -> Self {
         Self { subject: Some(subject), ..self }
     }
 
-    /// The same for a mail that the sender's provider withdrew because it could not be delivered. The proof does not
-    /// show the reason, so the page marks it as the provider's statement. Other verdicts are not affected.
+    /// States that the sender's provider withdrew the mail because it could not be delivered. The proof does not show
+    /// the reason, so the page marks it as the provider's statement. Other verdicts are not affected.
     #[must_use]
     pub const fn undeliverable(self) -> Self {
         Self { is_undeliverable: true, ..self }
@@ -206,14 +207,14 @@ impl<'c> Certificate<'c> {
         Self { time_zone: Some(time_zone), ..self }
     }
 
-    /// Embeds the mail's proof of posting beside the proof of its verdict.
+    /// Embeds the mail's proof of posting in addition to the proof of its verdict.
     #[must_use]
     pub const fn posting(self, posting: &'c PostingProof) -> Self {
         Self { posting: Some(posting), ..self }
     }
 
-    /// Embeds the mail's [opening]. **Whoever has the certificate can then read the mail.** It is left
-    /// out if the sealed mail inside opens.
+    /// Embeds the mail's [opening]. **Anybody who has the certificate can then read the mail.** It is left out if the
+    /// sealed mail inside opens.
     #[must_use]
     pub const fn opening(self, opening: &'c [u8]) -> Self {
         Self { opening: Some(opening), ..self }
@@ -232,7 +233,7 @@ impl<'c> Certificate<'c> {
         Self { is_for_recipient: true, ..self }
     }
 
-    /// Prints the provider's time line, sorted by time. Of more than 60 events the middle ones are left out.
+    /// Prints the provider's timeline, sorted by time. If there are more than 60 events, the middle ones are omitted.
     #[must_use]
     pub const fn events(self, events: &'c [Event]) -> Self {
         Self { events, ..self }
@@ -277,9 +278,9 @@ impl<'c> Certificate<'c> {
         write::document(self, Facts::gather(self, None)?)
     }
 
-    /// The same with `sealed` inside, the sealed part of the mail from its first byte on
-    /// ([`SealedMail::part`](crate::SealedMail::part)). **Whoever has this file can then read the mail**, if it was
-    /// released and the proof discloses its lock. Takes a few times the mail's length in memory.
+    /// Like [`Certificate::write`], and embeds `sealed`, the mail's complete sealed part
+    /// ([`SealedMail::part`](crate::SealedMail::part)). **Anybody who has this file can then read the mail**, if it was
+    /// released and the proof discloses its lock. Memory use is a few times the mail's size.
     ///
     /// # Errors
     ///

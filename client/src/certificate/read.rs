@@ -16,46 +16,46 @@ use crate::mail::{self, MAGIC};
 use crate::opening;
 use crate::saved::Kind;
 
-/// Why no certificate is taken from a PDF.
+/// Why a certificate can't be read from a PDF.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
     /// Reading failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The mail around it is beyond one of the limits of [`crate::mail`].
+    /// The enclosing mail exceeds a limit of [`crate::mail`].
     #[error(transparent)]
     Mail(mail::Error),
-    /// It is larger than any that is read.
+    /// The file exceeds the size limit.
     #[error(
         "the PDF is larger than any certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once it \
          is unpacked. If it contains one, extract its files with `pdfdetach -saveall`, and give the proof and \
          --mail"
     )]
     TooLarge,
-    /// Parsing it takes far longer than any certificate.
+    /// Parsing it takes far longer than a real certificate would.
     #[error(
         "the PDF takes far longer to read than any certificate. If it contains one, extract its files with \
          `pdfdetach -saveall`, and give the proof and --mail"
     )]
     TooSlow,
-    /// It opens with a password.
+    /// The PDF is password-protected.
     #[error(
         "the PDF is protected with a password: open it in a PDF viewer, save it without one, and give that"
     )]
     Password,
-    /// It can't be read, or not to its end.
+    /// The PDF is damaged or truncated.
     #[error(
         "the PDF is damaged, or its end is missing: get the certificate again, and give the file unmodified"
     )]
     Damaged,
-    /// There is no proof in it.
+    /// The PDF contains no proof.
     #[error(
         "this PDF has no embedded proof. Printing, scanning or exporting a certificate to a new PDF loses the \
          proof, and the page alone proves nothing: give the file unmodified"
     )]
     NoCertificate,
-    /// There are several in it.
+    /// The PDF contains several proofs.
     #[error("the file contains {found} certificates: save the one that you mean, and give that")]
     Several {
         /// How many.
@@ -72,21 +72,22 @@ impl From<mail::Error> for ReadError {
     }
 }
 
-/// What was embedded in a certificate. Nothing else in it counts, and nothing of this is judged yet.
+/// The files embedded in a certificate, not yet verified. Nothing else in the PDF is evidence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Contents {
     /// The proof, for [`Proof::parse_for`](crate::Proof::parse_for).
     pub proof: Vec<u8>,
-    /// The sealed part of the mail, if it is there.
+    /// The sealed part of the mail, if it is embedded.
     pub sealed: Option<Vec<u8>>,
-    /// The proof of posting beside a proof of a verdict. In a certificate of posting, it is [`Contents::proof`].
+    /// The proof of posting that accompanies the proof of a verdict. In a certificate of posting, it is
+    /// [`Contents::proof`].
     pub posting: Option<Vec<u8>>,
     /// The [opening] of the mail's commitment.
     pub opening: Option<Vec<u8>>,
 }
 
-/// Reads a certificate: the PDF itself, or a mail in which it came, however that was saved. None if there is no PDF.
+/// Reads a certificate: the PDF itself, or a saved mail to which it is attached. Returns `None` if there is no PDF.
 ///
 /// # Errors
 ///
@@ -95,7 +96,7 @@ pub fn read(input: impl Read) -> Result<Option<Contents>, ReadError> {
     Ok(read_with_pdf(input)?.map(|(contents, _)| contents))
 }
 
-/// The same, and also returns the PDF itself, whose seal can then be verified.
+/// Like [`read()`], and also returns the PDF itself, whose seal can then be verified.
 ///
 /// # Errors
 ///

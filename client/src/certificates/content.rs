@@ -9,7 +9,7 @@ const SIGNED_DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x0
 /// What the types of PKCS #7 begin with.
 const PKCS7: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07];
 
-/// What a file holds instead of what was looked for. Its text says what to do with it.
+/// What a file contains instead of the expected content. Its `Display` text tells the user what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Content {
@@ -28,7 +28,7 @@ pub enum Content {
          certificate that your CA issues for the request from `fairpost identity request`"
     )]
     PrivateKey,
-    /// A key and its certificates under a password (PKCS #12).
+    /// A password-protected key with its certificates (PKCS #12).
     #[error(
         "this is a PKCS #12 file (.p12, .pfx): a private key with its certificates, under a password. If the \
          certificate is for your identity's own key, take it out with `openssl pkcs12 -in FILE -nokeys -out \
@@ -57,7 +57,7 @@ pub enum Content {
         "this is a cluster's trust file: give it with --cluster, and install the certificate that your CA sent"
     )]
     Trust,
-    /// Nothing that is known here.
+    /// Unrecognized content.
     #[error("the file contains none: ask your CA for a file in PEM, DER or PKCS #7 (.pem, .crt, .cer, .p7b)")]
     Unknown,
 }

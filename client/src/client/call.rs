@@ -365,8 +365,8 @@ fn plain(said: &str) -> String {
     said.chars().filter(|char| !char.is_control()).take(WORDS).collect()
 }
 
-/// How long a server told to wait before it is asked again: not so long that a clock can't count it, and zero if it
-/// told nothing.
+/// The delay that a server requests before a retry, or zero if it requests none. It is capped, so that adding it to a
+/// time can't overflow.
 pub fn retry_delay(status: &Status) -> Duration {
     // Numbers below zero, and only they, take ten bytes on the wire. At the least of them prost-types panics.
     let below_zero = |bytes: &[u8]| matches!(bytes, [more @ .., 1] if more.iter().all(|byte| *byte >= 0x80));

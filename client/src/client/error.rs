@@ -19,58 +19,56 @@ use crate::identity::{self, Identity};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No server could be reached. Asking again is safe.
+    /// No server could be reached. Retrying is safe.
     #[error("no server could be reached: {}", listed(.failures))]
     NotReached {
         /// The last failure of each server.
         failures: Vec<Failure>,
     },
-    /// Servers were reached, and together they are no quorum just now. What was asked may still happen; asking again is
-    /// safe.
+    /// Servers were reached, but they currently have no quorum. The request may still take effect. Retrying is safe.
     #[error("the cluster has no quorum just now: {}", listed(.failures))]
     NoQuorum {
         /// The last failure of each server.
         failures: Vec<Failure>,
     },
-    /// Servers answered, and no answer proved itself.
+    /// Servers answered, but no answer could be verified.
     #[error("no answer could be verified: {}", listed(.failures))]
     NotBelieved {
         /// The last failure of each server.
         failures: Vec<Failure>,
     },
-    /// Servers say that there is no verdict, and they are so few that those who hold it can all be among the others.
-    /// Asking again is safe.
+    /// Some servers report that there is no verdict, but too few to rule out that the others have one. Retrying is
+    /// safe.
     #[error(
         "it is not known whether there is a verdict: {needed} servers must confirm that there is none, and only \
          {found} did: {}",
         listed(.failures)
     )]
     NotEnough {
-        /// How many must say so.
+        /// How many such reports are required.
         needed: usize,
-        /// How many do.
+        /// How many were received.
         found: usize,
-        /// The last word of each server.
+        /// The last response or failure of each server.
         failures: Vec<Failure>,
     },
-    /// There is a verdict that a quorum has certified, and too few servers gave their shares of its token just now.
-    /// Asking again is safe.
+    /// A quorum has certified a verdict, but too few servers returned their shares of its token. Retrying is safe.
     #[error("the token requires {needed} signature shares, and only {found} arrived: {}", listed(.failures))]
     TooFewShares {
-        /// How many make the token.
+        /// How many shares are required.
         needed: usize,
-        /// How many came.
+        /// How many were received.
         found: usize,
-        /// Why each of the others gave none.
+        /// Why each of the other servers returned none.
         failures: Vec<Failure>,
     },
-    /// The cluster rejects it. Whether asking again can help, its [reason](Reason::is_retryable) says.
+    /// The cluster rejected the request. Its [reason](Reason::is_retryable) says whether a retry can help.
     #[error("the cluster rejected the request: {0}")]
     Rejected(Rejection),
     /// There is no verdict yet, so there is nothing to prove.
     #[error("the exchange is undecided: there is nothing to prove yet")]
     Undecided,
-    /// The verdict on this exchange was reached with another statement of the sender than the one in this mail.
+    /// The verdict on this exchange is based on a different sender's statement (NRO) than the one in this mail.
     #[error(
         "the verdict is about another mail of the same exchange: its sender's statement (NRO) is {found}, this \
          mail's is {expected}"
@@ -81,17 +79,18 @@ pub enum Error {
         /// Digest of the NRO that was recorded.
         found: Digest,
     },
-    /// The sender locked something other than what it signed. Whoever has the proof and the sealed mail can show it.
+    /// The sender encrypted something other than what it signed. Anybody with the proof and the sealed mail can verify
+    /// that.
     #[error("{0}")]
     Fraud(Box<Fraud>),
-    /// The identity is not the party that may do this.
+    /// The identity is not the party that is authorized for this call.
     #[error("{}", stranger(*.party, .identity, .key, .sender, .recipient))]
     Stranger {
-        /// Who may do it.
+        /// The authorized party.
         party: Party,
-        /// Who tried.
+        /// The caller's address.
         identity: Address,
-        /// With which key.
+        /// The caller's key.
         key: KeyId,
         /// The sender in the terms.
         sender: Address,
@@ -109,30 +108,30 @@ pub enum Error {
         /// The cluster in the terms.
         found: ClusterId,
     },
-    /// By this machine's clock the mail was sealed in the future: that clock is wrong, or the sender's was. Nothing was
-    /// signed.
+    /// According to this machine's clock the mail was sealed in the future: that clock is wrong, or the sender's was.
+    /// Nothing was signed.
     #[error(
         "the mail says that it was sealed at {created}, and this machine's clock says {now}: one of the two is \
          wrong. Check this machine's clock first. If it is right, try again later, or have the sender set its \
          clock and seal the mail again"
     )]
     CreatedLater {
-        /// When the mail was sealed, as the sender says.
+        /// When the mail was sealed, according to the sender.
         created: Timestamp,
         /// This machine's time.
         now: Timestamp,
     },
-    /// The sender's statement does not count. Nothing was signed.
+    /// The sender's statement is invalid. Nothing was signed.
     #[error("the sender's signed statement is not valid: {0}")]
     Evidence(#[source] evidence::Error),
-    /// The lock is bad, or not for this identity. Nothing was signed.
+    /// The lock is invalid, or not for this identity. Nothing was signed.
     #[error(transparent)]
     Sealed(#[from] sealed::Error),
-    /// The identity can't sign: it has no certificate. With one that has ended it can, and the cluster rejects that
-    /// ([`Reason::Certificate`]).
+    /// The identity can't sign: it has no certificate. With an expired one it can sign, but the cluster rejects the
+    /// request ([`Reason::Certificate`]).
     #[error(transparent)]
     Identity(#[from] identity::Error),
-    /// A member's address in the view is none.
+    /// A member's address in the view is invalid.
     #[error("the address of server {node}: {source}")]
     Address {
         /// The server.
@@ -148,8 +147,8 @@ pub enum Error {
         /// What is wrong.
         problem: String,
     },
-    /// Spooling failed, or the mail to open was kept without its sealed part. If the receipt was recorded before, it
-    /// says so: then call again once there is room.
+    /// Spooling failed, or the mail to open no longer has its sealed part. The message says if the receipt was already
+    /// recorded: in that case, call again once there is disk space.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -212,7 +211,7 @@ impl Error {
     }
 }
 
-/// Who may do something.
+/// The party that is authorized for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Party {
     /// The sender.
@@ -238,30 +237,30 @@ impl fmt::Display for Party {
 pub struct Failure {
     /// The server's name in the view.
     pub node: String,
-    /// In what way.
+    /// The kind of failure.
     pub fault: Fault,
-    /// What exactly.
+    /// The details.
     pub message: String,
 }
 
-/// In what way a server failed.
+/// The kind of a server's failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// There is no connection.
     Unreachable,
     /// It did not answer in time.
     Silent,
-    /// It has no quorum just now, or no time.
+    /// It currently has no quorum, or it timed out.
     Unavailable,
-    /// It has as much to do as it takes on.
+    /// It is overloaded.
     Overloaded,
-    /// It has a fault of its own.
+    /// It had an internal error.
     Broken,
-    /// It gave an answer that does not prove itself.
+    /// Its answer failed verification.
     Lied,
     /// It rejected the call, and too few others did.
     Rejected,
-    /// It says undecided, and too few others do.
+    /// It reports no verdict, but too few others do.
     Undecided,
 }
 
@@ -294,9 +293,9 @@ fn listed(failures: &[Failure]) -> String {
 pub struct Rejection {
     /// The gRPC status code.
     pub code: Code,
-    /// The reason for programs: each says what to do.
+    /// The machine-readable reason.
     pub reason: Reason,
-    /// The reason for people, in this library's words: a single server may be Byzantine.
+    /// The human-readable reason. This library writes it, because a single server may be Byzantine.
     pub message: String,
 }
 
@@ -309,10 +308,10 @@ impl fmt::Display for Rejection {
 /// A sender's fraud, caught when its mail was opened.
 #[derive(Debug)]
 pub struct Fraud {
-    /// In what way the mail is garbage.
+    /// What is wrong with the mail's content.
     pub garbage: MalformedContent,
-    /// The proof for a judge, who needs the sealed mail beside it; or why it could not be had just now
-    /// ([`Client::fraud_proof`](super::Client::fraud_proof) asks again).
+    /// The proof of fraud, which a verifier checks together with the sealed mail; or why it could not be fetched
+    /// ([`Client::fraud_proof`](super::Client::fraud_proof) tries again).
     pub proof: Result<Proof, Error>,
 }
 

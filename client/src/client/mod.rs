@@ -151,9 +151,10 @@ pub struct Outcome {
     pub verdict: Verdict,
     /// The cluster's token for it. For [`Verdict::Released`] it opens the mail.
     pub token: Token,
-    /// The signed object that it rests on (NRR, withdrawal or refusal), as it came. None for [`Verdict::Expired`], once
-    /// the cluster has dropped it, after the view's retention, and for a recipient if it is for another mail with the
-    /// same terms. Whether it was recorded, only the proof says ([`Client::proof`]): that is what counts for others.
+    /// The signed object on which the verdict is based (NRR, withdrawal or refusal), as received. It is `None` for
+    /// [`Verdict::Expired`]; after the view's retention period, when the cluster has deleted it; and for a recipient if
+    /// it is about another mail with the same terms. Only the proof ([`Client::proof`]) shows others that it was
+    /// recorded.
     pub evidence: Option<Vec<u8>>,
 }
 
@@ -162,21 +163,21 @@ pub struct Outcome {
 pub enum Opening {
     /// It was released, and its content is what the sender signed.
     Opened {
-        /// The mail, byte for byte, to be read from its start.
+        /// The mail, byte for byte, positioned at its start.
         mail: Spool,
         /// Its length in bytes.
         length: u64,
         /// The verdict Released.
         outcome: Outcome,
     },
-    /// Another verdict stands: it stays shut.
+    /// The exchange has another verdict, so the mail can't be opened.
     Shut(Outcome),
 }
 
 /// Whether a proof lets its reader open the mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Disclosure {
-    /// Whoever has the proof and the sealed mail can open it, and see that it is what was signed.
+    /// Anybody with the proof and the sealed mail can open it, and verify that it is what was signed.
     #[default]
     Content,
     /// In CMP2 the proof shows that the mail was accepted, and not what it says. (In CMP1 the token alone opens it.)
@@ -211,7 +212,7 @@ impl Client {
         Ok(Self { trust, newest, options, roster })
     }
 
-    /// The trust that this client was made with. [`Client::known_trust`] adds the views that it has learned since.
+    /// The trust that this client was created with. [`Client::known_trust`] adds the views that it has learned since.
     pub fn trust(&self) -> &Trust {
         &self.trust
     }
@@ -324,7 +325,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Undecided`], [`Error::OtherNro`], or those of [`Client::status`]. [`Error::Sealed`] if the mail was
-    /// released, and its lock, which is to be disclosed, is bad: [`Disclosure::Acceptance`] needs none.
+    /// released, but the lock to be disclosed is invalid; [`Disclosure::Acceptance`] does not need the lock.
     pub async fn proof(
         &self,
         identity: &Identity,
@@ -447,8 +448,8 @@ impl Client {
     }
 }
 
-/// The lock of a mail that will open for `identity` once it has signed the receipt: it is the recipient, and its copy
-/// of the lock is in order. Who sent the mail is for [`SealedMail::check`] to say.
+/// Returns the mail's lock, after checking that `identity` is the recipient and that its copy of the lock is valid. The
+/// sender is not verified here: use [`SealedMail::check`].
 ///
 /// # Errors
 ///

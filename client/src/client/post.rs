@@ -24,15 +24,15 @@ use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
 impl Client {
-    /// The sender has it proved that the mail was posted now, whatever becomes of it. For many notices that day counts,
-    /// and a verdict such as Expired does not show that there ever was a mail.
+    /// The sender gets a proof that the mail was posted by now, regardless of its verdict. For many notices the date of
+    /// posting matters, and a verdict such as Expired does not show that a mail existed.
     ///
     /// **When dropped:** nothing was changed. Call again.
     ///
     /// # Errors
     ///
-    /// [`Error::Stranger`] for anybody but the sender; else those of [`Client::status`]. Servers of version 0.1.0 can't
-    /// confirm it.
+    /// [`Error::Stranger`] for anybody but the sender; otherwise those of [`Client::status`]. Servers of version 0.1.0
+    /// can't confirm it.
     pub async fn post(&self, identity: &Identity, mail: &SealedMail) -> Result<PostingProof, Error> {
         check_party(identity, mail, Party::Sender)?;
         let end = Instant::now() + self.options.deadline;

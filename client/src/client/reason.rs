@@ -9,43 +9,44 @@ use fairpost_proto::terms::ExchangeTerms;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
-    /// The receipt was not recorded in time. Ask for the status after deadline and grace: it counts if enough servers
-    /// saw it in time (Released), else the exchange is Expired.
+    /// The receipt was not recorded in time. Query the status after the deadline and grace period: the verdict is
+    /// Released if enough servers saw the receipt in time, and otherwise Expired.
     TooLate,
-    /// It was asked to expire before deadline and grace were over. Ask again after them.
+    /// Expiry was requested before the deadline and grace period had passed. Retry after that.
     TooEarly,
-    /// There is no verdict yet. Ask again later, or watch.
+    /// There is no verdict yet. Retry later, or watch.
     Undecided,
-    /// This machine's clock is more than five minutes from the cluster's. Set the clock, and ask again.
+    /// This machine's clock is more than five minutes from the cluster's. Set the clock, and retry.
     Clock,
-    /// Who asks is not the party that may, or its certificate is not valid. Use the identity that the mail names.
+    /// The caller is not the authorized party, or its certificate is invalid. Use the identity that the mail names.
     Stranger,
     /// The time between sealing and the deadline is outside of what the cluster allows. The sender must seal again.
     Lifetime,
     /// The mail or the request is for another cluster. Use the trust file of the cluster that the mail names.
     OtherCluster,
-    /// By the cluster's clock the mail was sealed in the future. Wait, or have the sender set its clock and seal again.
+    /// According to the cluster's clock the mail was sealed in the future. Wait, or have the sender set its clock and
+    /// seal again.
     CreatedLater,
-    /// A certificate does not verify: expired, revoked, not yet valid, too short for the exchange, or by another CA.
-    /// The one whose it is needs a new one.
+    /// A certificate does not verify: it is expired, revoked, not yet valid, expires before the exchange does, or is
+    /// from another CA. Its owner needs a new one.
     Certificate,
-    /// Something is not in the form that the protocol prescribes, or a signature does not verify. The mail was damaged
-    /// on its way, or one side is of another version.
+    /// The request is malformed, or a signature does not verify. The mail was damaged in transit, or the two sides have
+    /// different versions.
     Malformed,
-    /// What was submitted belongs to another mail or another call. A fault of the program that asked.
+    /// The submitted object belongs to another mail or call. This is a bug in the calling program.
     Foreign,
-    /// Evidence is missing where there must be some, or there where there must be none. A fault of the program that
-    /// asked.
+    /// Required evidence is missing, or unexpected evidence is present. This is a bug in the calling program.
     Presence,
-    /// The evidence did not hold any more when it was to be recorded, as when a certificate ends meanwhile.
+    /// The evidence was no longer valid when it was to be recorded, for example because a certificate had expired
+    /// meanwhile.
     Invalid,
-    /// The server has as much to do as it takes on. Ask again, later or elsewhere; the client does so by itself.
+    /// The server is overloaded. Retry later or at another server; the client does this automatically.
     Overloaded,
-    /// The cluster has dropped the evidence of this exchange, as its time to keep it was over. The verdict stands, and
-    /// only a proof that was fetched before can show it.
+    /// The cluster has deleted this exchange's evidence, because its retention period is over. The verdict remains
+    /// valid, but only a proof that was fetched earlier can show it.
     EvidenceDropped,
-    /// A reason without a variant of its own, as the cluster put it; empty if it gave none. `EPOCH_OVER` is one: the
-    /// servers that were to decide the exchange are gone, so the sender must seal the mail again.
+    /// A reason without a variant of its own, as the cluster sent it; empty if it sent none. `EPOCH_OVER` is an
+    /// example: the servers that were to decide the exchange are gone, so the sender must seal the mail again.
     Other(String),
 }
 

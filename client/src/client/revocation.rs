@@ -16,11 +16,11 @@ use super::{Client, Error, FRESH, Reason, Rejection, call};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
-/// The revocation of a person's certificate, or of one of its issuers'.
+/// The revocation of a user's certificate, or of a CA certificate in its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Revoked {
-    /// Since when the current members have it on record; none if too few of them know.
+    /// When the current members recorded it; `None` if too few of them know.
     pub recorded: Option<Timestamp>,
 }
 
@@ -39,7 +39,7 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Identity`] if it has no certificate; a [retryable](Error::is_retryable) one if too few members answer.
-    /// Servers before version 0.2.0 can't.
+    /// Servers before version 0.2.0 don't support this call.
     pub async fn revocation(&self, identity: &Identity) -> Result<Option<Revoked>, Error> {
         self.revocation_of(identity.chain()?).await
     }

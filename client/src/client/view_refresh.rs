@@ -95,11 +95,11 @@ fn is_recent(time: Option<Instant>, max_age: Duration) -> bool {
 }
 
 impl Client {
-    /// Asks the cluster who its members are now. The result is the same cluster, by its key, and extends this client's
-    /// trust. If nobody answers, it is [`Client::known_trust`].
+    /// Fetches the cluster's current membership. The result has the same cluster key, and extends this client's trust.
+    /// If nobody answers, it is [`Client::known_trust`].
     ///
-    /// Calls follow the cluster by themselves. This is for sealing, and for keeping the trust file current: the
-    /// addresses in an old one need not answer forever.
+    /// Other calls follow reconfigurations automatically. This is for sealing, and for keeping the trust file current:
+    /// the addresses in an old one may stop answering.
     ///
     /// **When dropped:** [`Client::known_trust`] has what was learned until then.
     pub async fn latest_trust(&self) -> Trust {
@@ -107,7 +107,7 @@ impl Client {
         self.known_trust().as_ref().clone()
     }
 
-    /// The newest trust that this client and its clones have learned of. Asks nobody.
+    /// The newest trust that this client and its clones have learned of. Sends no request.
     pub fn known_trust(&self) -> Arc<Trust> {
         Arc::clone(&self.newest.view.borrow().0)
     }

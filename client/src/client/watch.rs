@@ -72,16 +72,16 @@ const QUIET: Duration = Duration::from_secs(1);
 /// A server that has said it so often within that time is left. An honest one says it more rarely in a whole stream.
 const TOO_EARLY: u32 = 32;
 
-/// What a watch has seen.
+/// An event of a watched exchange.
 #[allow(
     clippy::large_enum_variant,
     reason = "there is one verdict for each exchange, and it is handed on at once"
 )]
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A server says that there is no verdict yet. It is not proven, and comes again every ten seconds or so.
+    /// A server reports that there is no verdict yet. This is not verified, and repeats about every ten seconds.
     Undecided,
-    /// The verdict, proven. It is the last event.
+    /// The verified verdict. It is the last event.
     Decided(Outcome),
 }
 
@@ -284,9 +284,9 @@ impl Watch<'_> {
     /// # Errors
     ///
     /// After one that [is retryable](Error::is_retryable), calling again resumes the watch. [`Error::Rejected`] ends
-    /// the watch unless it is retryable. [`Error::NotReached`], [`Error::NoQuorum`] and [`Error::NotBelieved`] come
-    /// when no server has said anything useful for [`Options::deadline`](super::Options::deadline), while somebody
-    /// waited for it.
+    /// the watch unless it is retryable. [`Error::NotReached`], [`Error::NoQuorum`] and [`Error::NotBelieved`] are
+    /// returned when no server has given a usable answer for [`Options::deadline`](super::Options::deadline), counting
+    /// only the time spent waiting in this method.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
         self.alone += self.left.elapsed();
         let waiting = Waiting(self);

@@ -12,39 +12,39 @@ const LONG: u64 = 20_000_000;
 /// So many names are listed.
 const LISTED: usize = 5;
 
-/// What a sender should know about a mail that is sealed. Nothing of it keeps the mail from being sealed.
+/// A warning for the sender of a mail. No warning prevents sealing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Warning {
-    /// Lines of headers that are for the sender alone are left out.
+    /// Private header fields, which only the sender should see, were removed.
     LeftOut {
         /// The names of the fields.
         fields: Vec<String>,
     },
-    /// Such lines are in a signed part, and stay: without them its signature would break.
+    /// Private header fields in a signed part were kept, because removing them would break its signature.
     Kept {
         /// The names of the fields.
         fields: Vec<String>,
     },
-    /// This is no mail.
+    /// The file is not a mail.
     NoMail(FileKind),
-    /// It is written in UTF-16, which no mail program reads.
+    /// The file is encoded in UTF-16, which mail clients can't read.
     Utf16,
-    /// The file has several mails, as a directory of a mail program.
+    /// The file contains several mails, like a mail client's exported mailbox.
     Several {
         /// How many.
         mails: u64,
     },
-    /// The mail is to others, and not to the recipient.
+    /// The mail's header addresses other people, but not the recipient.
     ToOthers {
-        /// Who wrote it, as it says.
+        /// The authors in its header.
         from: Vec<String>,
-        /// To whom, as it says.
+        /// The recipients in its header.
         to: Vec<String>,
-        /// To whom it is sealed.
+        /// The recipient to whom it is sealed.
         recipient: Address,
     },
-    /// The sealed mail is longer than some mail systems take.
+    /// The sealed mail exceeds the size limit of some mail systems.
     Long {
         /// Its length in bytes.
         length: u64,
@@ -52,7 +52,7 @@ pub enum Warning {
 }
 
 impl Warning {
-    /// The warning for a sealed mail of this length, the mail around it included, if there is one.
+    /// The warning, if any, for a sealed mail of this length, including its cover mail.
     pub const fn of_length(length: u64) -> Option<Self> {
         if length > LONG { Some(Self::Long { length }) } else { None }
     }
@@ -106,7 +106,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What a file is that is no mail, by how it begins.
+/// The type of a file that is not a mail, detected from its first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FileKind {
@@ -114,7 +114,7 @@ pub enum FileKind {
     Outlook,
     /// A PDF document.
     Pdf,
-    /// A ZIP archive, as which documents are saved, too.
+    /// A ZIP archive, or a document format that is based on ZIP.
     Zip,
     /// Something else.
     Other,

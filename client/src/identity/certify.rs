@@ -25,10 +25,10 @@ pub enum CertifyError {
     ForeignKey {
         /// The identity's key.
         expected: KeyId,
-        /// That of the first certificate for a key of this kind.
+        /// The key of the first certificate that has a supported key type.
         found: Option<KeyId>,
     },
-    /// The certificate writes the address as no cluster takes it.
+    /// The certificate spells the address in a way that no cluster accepts.
     #[error(
         "the certificate is for {found:?}, which is unusable: clusters compare addresses exactly, with the domain \
          in lower case. Ask your CA for a certificate for {address:?}, spelled exactly like that"
@@ -36,10 +36,10 @@ pub enum CertifyError {
     Spelling {
         /// The address in the certificate.
         found: String,
-        /// As it should be written.
+        /// The correct spelling.
         address: Address,
     },
-    /// The certificate writes the address otherwise, and the one that the identity has is still good.
+    /// The certificate spells the address differently, and the identity's current certificate is still valid.
     #[error(
         "the certificate is for {found:?}, and this identity is {address:?}: pending mail to that address needs \
          the current certificate, which is valid until {not_after}. Ask your CA for a certificate for \
@@ -50,7 +50,7 @@ pub enum CertifyError {
         found: Address,
         /// The identity's address.
         address: Address,
-        /// When the present certificate ends.
+        /// When the current certificate expires.
         not_after: Timestamp,
     },
     /// The certificate is not for this address, not valid now, or not for signing mail.
@@ -61,13 +61,13 @@ pub enum CertifyError {
         /// What is wrong.
         source: chain::Error,
     },
-    /// The certificate of the issuer is there, and shows that this one, or itself, is not as it was issued.
+    /// The issuer's certificate is present, and shows that one of the two was altered after it was issued.
     #[error(
         "the certificate is damaged, or {issuer:?} did not issue it: its signature does not verify ({source}). \
          Save the certificates again from their source, or ask your CA for them again"
     )]
     Damaged {
-        /// Who is said to have issued it.
+        /// The claimed issuer.
         issuer: String,
         /// What is wrong.
         source: chain::Error,
@@ -79,12 +79,12 @@ pub enum CertifyError {
         source.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default()
     )]
     Issuer {
-        /// Who issued it.
+        /// The issuer.
         issuer: String,
-        /// What is wrong with its certificate; none where the signature alone tells.
+        /// What is wrong with its certificate; `None` if the problem is evident from the signature alone.
         source: Option<chain::Error>,
     },
-    /// No CA of the cluster certifies the certificate.
+    /// The certificate does not chain to any of the cluster's CAs.
     #[error("the cluster does not trust this certificate: {source}. {}", advice::for_problem(source))]
     NotBelieved {
         /// Why not.
@@ -96,11 +96,10 @@ pub enum CertifyError {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Certified {
-    /// How the address was written before, if the certificate writes it with other capitals: cards made before name
-    /// that.
+    /// The previous spelling of the address, if the certificate's differs in letter case. Older cards still have it.
     pub address_before: Option<Address>,
-    /// Who issued the last certificate, if its own was not at hand, and no cluster was asked about: then nobody has
-    /// checked the last signature.
+    /// The issuer of the last certificate, if the issuer's own certificate was missing and no cluster was given. In
+    /// that case the last signature has not been verified.
     pub unproven_issuer: Option<String>,
 }
 
@@ -108,7 +107,7 @@ impl Identity {
     /// Installs the certificate for this identity's key, with its chain up to a CA. Order does not matter, and
     /// unrelated certificates are ignored. If `cluster` is given, it must trust the chain.
     ///
-    /// Certificates of CAs alone are added to the certificate that the identity has.
+    /// If there are only CA certificates, they are added to the identity's current chain.
     ///
     /// # Errors
     ///

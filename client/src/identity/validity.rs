@@ -8,17 +8,17 @@ use fairpost_proto::trust::Trust;
 use super::{Identity, advice};
 use crate::certificates::{is_signed_with_rsa, path};
 
-/// Whether others trust an identity, and what its owner can do where they don't.
+/// Whether an identity is valid and trusted, and if not, how its owner can fix that.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Standing {
-    /// Its certificate; none if it has none yet.
+    /// Its certificate; `None` if it has none yet.
     pub certificate: Option<Summary>,
-    /// Whether the cluster trusts it; none if no cluster was asked about.
+    /// Whether the cluster trusts it; `None` if no cluster was given.
     pub believed: Option<bool>,
-    /// What is wrong; none if all is well.
+    /// The problem, if there is one.
     pub problem: Option<Problem>,
-    /// Why clusters of level 1 refuse it, though all is well by today's rules; none if they take it, too.
+    /// Why clusters of level 1 reject it, although it is valid under the current rules; `None` if they accept it too.
     pub refused_at_level_1: Option<String>,
 }
 
@@ -26,11 +26,11 @@ pub struct Standing {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Summary {
-    /// Who issued it (RFC 4514).
+    /// The issuer's name (RFC 4514).
     pub issuer: String,
-    /// From when on it and those above it are valid.
+    /// The start of the period in which the whole chain is valid.
     pub not_before: Timestamp,
-    /// Until when.
+    /// The end of that period.
     pub not_after: Timestamp,
 }
 
@@ -45,7 +45,7 @@ pub struct Problem {
 }
 
 impl Identity {
-    /// Whether others trust this identity at `now`: those who trust `cluster`, if it is given.
+    /// Checks whether this identity is valid at `now`, and whether `cluster` trusts it, if one is given.
     pub fn standing(&self, cluster: Option<&Trust>, now: Timestamp) -> Standing {
         let Some(chain) = &self.chain else {
             let problem = Problem {

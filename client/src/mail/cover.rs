@@ -30,13 +30,13 @@ const LINES: usize = 512;
 /// What the cover mail around a sealed part says. It deliberately has no field for the sealed mail's subject.
 #[derive(Clone, Copy, Debug)]
 pub struct Cover<'a> {
-    /// Who sends.
+    /// The sender.
     pub from: &'a Address,
-    /// Who receives.
+    /// The recipient.
     pub to: &'a Address,
     /// When the exchange expires.
     pub expires: Timestamp,
-    /// Which exchange.
+    /// The exchange.
     pub exchange: ExchangeId,
     /// How the mail is locked.
     pub protocol: Protocol,
@@ -49,7 +49,7 @@ pub struct Cover<'a> {
 /// Writes a mail to `out` that carries all of `sealed`.
 ///
 /// Both stream: memory does not grow with the sealed part. Its text is in English;
-/// [`Wording::pack`](crate::seal::wording::Wording::pack) takes another.
+/// [`Wording::pack`](crate::seal::wording::Wording::pack) uses a custom text.
 ///
 /// # Errors
 ///

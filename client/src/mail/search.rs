@@ -26,13 +26,13 @@ pub enum Mark {
 /// A sealed part that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// By what it was known.
+    /// How it was recognized.
     pub mark: Mark,
-    /// The media type its header gives; none when the input was the bare attachment.
+    /// The media type in its header; `None` if the input was the bare attachment.
     pub media_type: Option<String>,
     /// Its file name, without control characters.
     pub name: Option<String>,
-    /// In how many levels of forwarded mails it lay.
+    /// How deeply it was nested in forwarded mails.
     pub forwarded: usize,
     /// Its size in bytes.
     pub size: u64,
@@ -40,9 +40,9 @@ pub struct Found {
 
 /// Finds the sealed part in `input`, a mail, an mbox file or the bare attachment, and writes its bytes to `out`.
 ///
-/// Reads `input` once, to its end. Among the parts known by the strongest mark there must be one, or one that also
-/// begins with [`MAGIC`]; the same part again counts as one. That the bytes are a sealed mail, and whole, is for their
-/// reader to check.
+/// Reads `input` once, to its end. Exactly one part must have the strongest [`Mark`], or else exactly one of those must
+/// also begin with [`MAGIC`]. Identical parts count as one. The caller must check that the bytes are a complete sealed
+/// mail.
 ///
 /// # Errors
 ///

@@ -37,7 +37,7 @@ impl Algorithm {
     }
 }
 
-/// A private key that seals.
+/// A private key for PAdES seals.
 #[derive(Clone)]
 pub struct Key(Place);
 

@@ -96,7 +96,8 @@ impl std::fmt::Debug for Sealer {
 }
 
 impl Sealer {
-    /// A sealer for `key`. `chain_pem` has its certificate, and those of its CAs up to the root. Contacts nobody.
+    /// A sealer for `key`. `chain_pem` has its certificate, and those of its CAs up to the root. Makes no network
+    /// request.
     ///
     /// # Errors
     ///

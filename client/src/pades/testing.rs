@@ -44,7 +44,7 @@ impl TimestampServer {
         Self::try_start().await.expect("the time-stamp server starts")
     }
 
-    /// The same, without a panic.
+    /// Like [`TimestampServer::start`], but returns an error instead of panicking.
     ///
     /// # Errors
     ///
@@ -83,7 +83,7 @@ impl TimestampServer {
         self.state.is_down.store(is_down, Ordering::SeqCst);
     }
 
-    /// Makes its clock fast by so many seconds.
+    /// Sets its clock ahead by this many seconds.
     pub fn set_clock_offset(&self, seconds: i64) {
         self.state.clock_offset.store(seconds, Ordering::SeqCst);
     }

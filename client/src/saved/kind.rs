@@ -16,7 +16,7 @@ const ENVELOPED_DATA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x03";
 const PROOFS: [&[u8]; 4] =
     [b"fairpost/proof/", b"fairpost/fraud/", b"fairpost/posted/", b"fairpost/misconduct/"];
 
-/// What a file is. Written for people, it says what to do with what can't be looked into.
+/// The type of a file. For formats that can't be searched, its `Display` text tells the user what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
@@ -28,13 +28,13 @@ pub enum Kind {
     NodeCard,
     /// A proposal for a cluster.
     Proposal,
-    /// Somebody's keys.
+    /// An identity file.
     Identity,
     /// A certificate in PEM.
     Certificate,
     /// A certificate request in PEM.
     Request,
-    /// A proof of a verdict, or of somebody's fault.
+    /// A proof of a verdict or of misconduct.
     Proof,
     /// The sealed part of a mail.
     Sealed,
@@ -51,7 +51,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// What begins with these bytes: a few hundred are enough.
+    /// Detects the type from a file's first bytes. A few hundred are enough.
     pub fn of(head: &[u8]) -> Option<Self> {
         let is_proof = |tag: &&[u8]| head.get(3..).is_some_and(|head| head.starts_with(tag));
         if head.starts_with(COMPOUND) {
@@ -87,7 +87,7 @@ impl Kind {
         }
     }
 
-    /// The same as its text.
+    /// The same text as `Display`.
     pub const fn described(self) -> &'static str {
         match self {
             Self::Card => "a card",

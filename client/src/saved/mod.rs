@@ -24,32 +24,32 @@ use crate::mail::walk::{self, Leaf, VisitResult, Visitor};
 
 pub use kind::Kind;
 
-/// The longest piece that is given, in bytes. Nothing that [`pieces`] is for is longer.
+/// The maximum size of a piece, in bytes. Everything that [`pieces`] is meant to find fits.
 pub const MAX_PIECE: usize = armor::MAX_BYTES;
 
-/// The longest mail that is searched, in bytes.
+/// The maximum size of a mail that is searched, in bytes.
 pub const MAX_MAIL: u64 = 256 << 20;
 
-/// Why nothing can be taken from what was saved.
+/// Why a saved file can't be searched.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// Reading failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The mail is beyond one of the limits of [`crate::mail`].
+    /// The mail exceeds a limit of [`crate::mail`].
     #[error(transparent)]
     Mail(mail::Error),
-    /// It is longer than any that is read.
+    /// The input exceeds the size limit.
     #[error(
         "the file is larger than {limit} bytes: save only the attachment that you mean, or only the mail's \
              text"
     )]
     TooLong {
-        /// [`MAX_MAIL`], or [`MAX_PIECE`] for what is no mail.
+        /// [`MAX_MAIL`], or [`MAX_PIECE`] if the input is not a mail.
         limit: u64,
     },
-    /// It can't be looked into.
+    /// The file's format can't be searched.
     #[error("this is {0}")]
     Closed(Kind),
 }
@@ -66,11 +66,11 @@ impl From<mail::Error> for Error {
 /// The preferred name of [`Piece`].
 pub type DecodedPart = Piece;
 
-/// One piece of what was saved: the file itself, a text or an attachment.
+/// One part of a saved file: the file itself, or a mail's text or attachment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Piece {
-    /// Its media type, in lower case; none if nothing gave one.
+    /// Its media type in lower case, if one is declared.
     pub media_type: Option<String>,
     /// Its file name, without control characters.
     pub name: Option<String>,
@@ -79,7 +79,7 @@ pub struct Piece {
 }
 
 impl Piece {
-    /// The text in it: of HTML without the tags, in UTF-8 whatever it was saved in, with lines that end with LF.
+    /// Its text, converted to UTF-8 with LF line endings. HTML tags are removed.
     pub fn text(&self) -> String {
         let text = armor::text(&self.bytes);
         let is_html = self.media_type.as_deref() == Some("text/html")
@@ -91,13 +91,13 @@ impl Piece {
     }
 }
 
-/// Gives each piece of what was saved to `take`: the file as it is, if it is no longer than [`MAX_PIECE`], and then, if
-/// it is a mail, its texts and attachments, however they are encoded and nested. What stands in a mail's text as it is
-/// therefore comes twice. Attachments longer than [`MAX_PIECE`] are left out.
+/// Calls `take` with each piece of a saved file: first the file itself, if it is no longer than [`MAX_PIECE`], and
+/// then, if it is a mail, its decoded texts and attachments, including nested ones. A mail's unencoded text is
+/// therefore passed twice. Attachments longer than [`MAX_PIECE`] are skipped.
 ///
 /// # Errors
 ///
-/// Any [`Error`]. What was given until then may be used.
+/// Any [`Error`]. Pieces that were passed before the error may be used.
 pub fn pieces(mut input: impl Read, take: impl FnMut(&Piece)) -> Result<(), Error> {
     let mut bytes = Vec::new();
     input.by_ref().take(MAX_PIECE as u64 + 1).read_to_end(&mut bytes)?;
@@ -119,9 +119,9 @@ pub fn pieces(mut input: impl Read, take: impl FnMut(&Piece)) -> Result<(), Erro
     Ok(())
 }
 
-/// All that stands in PEM in what was saved, each block once, in their order: what [`Card::parse`](crate::Card::parse),
-/// [`trust::parse`](crate::trust::parse) and [`Identity::install`](crate::Identity::install) take. If there is no block
-/// that can be read, the text that comes closest to one.
+/// Extracts all PEM blocks from a saved file, in order and without duplicates, as input for
+/// [`Card::parse`](crate::Card::parse), [`trust::parse`](crate::trust::parse) and
+/// [`Identity::install`](crate::Identity::install). If no block is readable, returns the text that most resembles one.
 ///
 /// # Errors
 ///

@@ -31,22 +31,22 @@ pub type ClockSkew = Clock;
 /// An answer may be on its way for so long: less than this is no difference.
 const UNCERTAIN: Span = Span::from_seconds(2);
 
-/// How this machine's clock stands to the cluster's.
+/// How this machine's clock compares with the cluster's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Clock {
     /// Too few servers answered in time to tell.
     Unknown,
-    /// It agrees, within what the cluster allows for.
+    /// It agrees, within the cluster's tolerance.
     Right,
-    /// It is ahead by so much.
+    /// It is ahead by this much.
     Fast(Span),
-    /// It is behind by so much.
+    /// It is behind by this much.
     Slow(Span),
 }
 
 impl Clock {
-    /// Asks the newest members of the cluster what time it is, for `limit` at most. To be called in a Tokio runtime.
+    /// Asks the members of the newest view for their time, and waits at most `limit`. Call this within a Tokio runtime.
     pub async fn compare(trust: &Trust, limit: Duration) -> Self {
         let end = Instant::now() + limit;
         let options = Options { attempt: limit, deadline: limit, ..Options::default() };
@@ -73,7 +73,7 @@ impl Clock {
         Self::Unknown
     }
 
-    /// The time by the cluster's clock, or by this machine's where no difference is known: for
+    /// The cluster's current time, or this machine's if no offset is known. Use it for
     /// [`Options::now`](super::Options::now).
     pub fn now(self) -> Timestamp {
         let now = crate::now();
@@ -86,7 +86,7 @@ impl Clock {
         }
     }
 
-    /// Whether it is so wrong that the cluster refuses what its owner asks for.
+    /// Whether the offset is so large that the cluster rejects this machine's requests.
     pub fn is_refused(self) -> bool {
         matches!(self, Self::Fast(by) | Self::Slow(by) if by > WINDOW)
     }

@@ -32,9 +32,10 @@ use crate::mail::{self, Cover};
 /// The preferred name of [`Wording`].
 pub type CoverText = Wording;
 
-/// What the mail around a sealed part says, instead of the English text of [`mail::pack()`].
+/// A custom text for the cover mail, which replaces the English text of [`mail::pack()`].
 ///
-/// In all of it `{from}`, `{to}`, `{expires}` and `{exchange}` stand for what the [`Cover`] says.
+/// The placeholders `{from}`, `{to}`, `{expires}` and `{exchange}` are replaced everywhere with the values in the
+/// [`Cover`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wording {
     subject: String,
@@ -43,18 +44,19 @@ pub struct Wording {
 }
 
 impl Wording {
-    /// A subject, and a text. Readers of HTML get the same text, unless there is another ([`Wording::html`]).
+    /// Creates it from a subject and a plain text. The HTML part has the same text, unless [`Wording::html`] sets
+    /// another.
     pub fn new(subject: impl Into<String>, text: impl Into<String>) -> Self {
         Self { subject: subject.into(), text: text.into(), html: None }
     }
 
-    /// The same with an HTML document of its own, which is taken as it is.
+    /// Sets a separate HTML document, which is used as it is.
     #[must_use]
     pub fn html(self, html: impl Into<String>) -> Self {
         Self { html: Some(html.into()), ..self }
     }
 
-    /// Writes a mail to `out` that carries all of `sealed`, as [`mail::pack()`] does, in these words.
+    /// Writes a mail to `out` that carries all of `sealed`, as [`mail::pack()`] does, with this text.
     ///
     /// # Errors
     ///

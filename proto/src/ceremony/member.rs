@@ -22,7 +22,8 @@ pub enum Action {
     Keep(MemberSecrets),
     /// Bring this message into the log. It comes again, byte by byte the same, until it is there.
     Send(Vec<u8>),
-    /// Destroy what is kept: it belongs to an attempt that is over, and this member takes no part in the new one.
+    /// Destroy the stored secrets: they belong to a finished attempt, and this member does not participate in the new
+    /// one.
     Erase,
 }
 

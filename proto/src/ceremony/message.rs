@@ -381,8 +381,8 @@ impl Payload for Proof {
     }
 }
 
-/// A well-formed message of a key ceremony. Whether its signature holds, and whether it counts, is for
-/// [`Ceremony::apply`](super::Ceremony::apply) to say.
+/// A well-formed message of a key ceremony. [`Ceremony::apply`](super::Ceremony::apply) verifies its signature, and
+/// decides whether to accept it.
 #[derive(Clone)]
 pub enum Message {
     /// An attempt begins.
@@ -405,8 +405,8 @@ impl Message {
     /// The largest message that is read at all.
     pub const MAX_BYTES: usize = Dealing::MAX_BYTES;
 
-    /// The most bytes that a message has among `n` members of whom `q` make a token: those of a dealing, with 1 kB to
-    /// spare for what is around commitment and rows. To read a larger one may take a hundred times as long.
+    /// The maximum size of a message, for `n` members and the threshold `q`: that of a dealing's commitment and rows,
+    /// plus 1 kB for its other fields. Parsing a larger one could take a hundred times as long.
     pub const fn most_bytes(n: usize, q: usize) -> usize {
         DealingCommitment::size(q) + n * (Row::size(q) + OVERHEAD + 3) + 1024
     }

@@ -114,7 +114,7 @@ pub enum Offence {
         /// The opening.
         opening: Vec<u8>,
     },
-    /// Its share of the token is none under its share key in the genesis.
+    /// Its share of the token does not verify under its share key in the genesis.
     WrongShare {
         /// The genesis.
         genesis: Vec<u8>,
@@ -126,7 +126,7 @@ pub enum Offence {
         /// The dealing.
         dealing: Vec<u8>,
     },
-    /// Its share of the token is none under its key in the new commitment.
+    /// Its share of the token does not verify under its key in the new commitment.
     WrongNewShare {
         /// The new commitment.
         commitment: Vec<u8>,
@@ -192,7 +192,7 @@ pub struct Progress {
     /// How many more members have to say what the step is about. Openings are not counted: a step may wait for these
     /// alone.
     pub missing: usize,
-    /// Who has yet to say what. Not all of them need to, if more take part than `q + f`.
+    /// The messages that are still awaited. Not all are required if there are more than `q + f` participants.
     pub awaited: Vec<AwaitedMessage>,
     /// Why the attempt can't finish any more, if that is so. Then an operator may let another one begin.
     pub dead: Option<AttemptFailure>,

@@ -52,7 +52,7 @@ pub enum Refusal {
         /// The one that was to begin.
         found: u32,
     },
-    /// The key is fixed, and not all that it takes have shown that their shares work.
+    /// The key is fixed, but not all required members have proved that their shares work.
     #[error("the key of attempt {attempt} is fixed: only another proposal can replace it")]
     Fixed {
         /// The attempt.
@@ -64,7 +64,7 @@ pub enum Refusal {
         /// The attempt that made it.
         attempt: u32,
     },
-    /// The new shares are fixed, and not all that it takes have shown that theirs work.
+    /// The new shares are fixed, but not all required members have proved that theirs work.
     #[error("the new shares of attempt {attempt} are fixed: only another change can replace them")]
     SharesFixed {
         /// The attempt.
@@ -76,7 +76,7 @@ pub enum Refusal {
         /// The attempt that made them.
         attempt: u32,
     },
-    /// Whoever let a resharing begin is not asked.
+    /// The signer is not authorized to start a resharing.
     #[error(
         "{found} can't let the resharing begin: only the cluster's operators may, or its members if it has no \
          operators"
@@ -85,7 +85,7 @@ pub enum Refusal {
         /// Who signed.
         found: KeyId,
     },
-    /// Too few take part that should have an old share.
+    /// Too few participants are expected to have an old share.
     #[error("only {found} participants were members before, and resharing requires the shares of {needed}")]
     TooFewDealers {
         /// As many as old shares make a token.
@@ -99,7 +99,7 @@ pub enum Refusal {
         /// The author.
         member: String,
     },
-    /// Whoever let it begin is no operator.
+    /// The signer of the start message is not an operator.
     #[error("{found} is none of the proposal's {operators} operators")]
     NoOperator {
         /// How many there are.

@@ -80,12 +80,12 @@ impl Resharing {
         self.0.apply(message)
     }
 
-    /// What the member with this identity has to do now, as [`Ceremony::next`] has it. `share` is its share of the key
-    /// in the view that ends; none if it is a new member or has lost it.
+    /// The next action of the member with this identity, as in [`Ceremony::next`]. `share` is its share of the key in
+    /// the outgoing view; `None` if it is a new member or has lost it.
     ///
     /// # Errors
     ///
-    /// [`MemberError`]: the member can't continue in this attempt, and says nothing more in it.
+    /// [`MemberError`]: the member can't continue in this attempt, and sends no more messages in it.
     pub fn next<R: RngCore + CryptoRng>(
         &self,
         identity: &SigningKey,
@@ -128,10 +128,10 @@ impl Resharing {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NewSharesError {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("new shares: {0}")]
     Cbor(#[from] cbor::Error),
-    /// The commitment or a proof is none.
+    /// The commitment or a proof is malformed.
     #[error("new shares: {0}")]
     Threshold(#[from] threshold::Error),
     /// The change is not one of this cluster.
@@ -202,7 +202,7 @@ impl NewShares {
         writer.finish()
     }
 
-    /// Parses the canonical encoding. Whether they are for a change is for [`NewShares::check`] to say.
+    /// Parses the canonical encoding. [`NewShares::check`] verifies the result against a change.
     pub fn parse(bytes: &[u8]) -> Result<Self, NewSharesError> {
         let mut reader = Reader::new(bytes);
         let mut map = reader.map()?;
@@ -232,7 +232,7 @@ impl NewShares {
         Ok(Self { commitment, proofs })
     }
 
-    /// That these are new shares of this cluster's key for this change, and `q + f` members have theirs.
+    /// Checks that these are new shares of this cluster's key for this change, and that `q + f` members have theirs.
     ///
     /// # Errors
     ///

@@ -25,19 +25,19 @@ const SENT: [Kind; 5] = [Kind::Join, Kind::Dealing, Kind::Report, Kind::Qualifie
 /// Why bytes are nothing that a member keeps.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("what is kept: {0}")]
     Cbor(#[from] cbor::Error),
-    /// Its share is none.
+    /// Its share is malformed.
     #[error("what is kept: {0}")]
     Share(#[from] threshold::Error),
 }
 
-/// What a member keeps on its disk during an attempt: a seed, from which its one-time key and its polynomial follow;
+/// What a member stores on disk during an attempt: a seed, from which its one-time key and its polynomial are derived;
 /// the messages that it has sent; and at the end its share.
 ///
-/// It is secret: wiped from memory when dropped, without `Debug`. When the token is there and the share is where it
-/// belongs, it is to be destroyed: whoever finds it in a backup, with the log, has the share.
+/// It is secret: wiped from memory when dropped, without `Debug`. Destroy it once the token exists and the share is
+/// saved: anybody who finds it in a backup, and has the log, can compute the share.
 #[derive(Clone)]
 pub struct MemberSecrets {
     /// Whether the share is a new one of an old key.

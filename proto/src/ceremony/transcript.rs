@@ -89,7 +89,7 @@ pub(super) fn replay(mut ceremony: Ceremony, messages: &[Message]) -> Result<Cer
 /// Why a transcript shows nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It is not the deterministic CBOR that the format gives.
+    /// It is not the canonical CBOR that the format requires.
     #[error("transcript: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is larger than any that is read.
@@ -98,10 +98,10 @@ pub enum Error {
         /// Its size.
         found: usize,
     },
-    /// The proposal is none, or not approved.
+    /// The proposal is invalid, or not approved.
     #[error("transcript: {0}")]
     Approval(#[from] approval::Error),
-    /// The change is none, or not approved.
+    /// The change is invalid, or not approved.
     #[error("transcript: {0}")]
     Change(#[from] change::Error),
     /// A message is not well-formed.
@@ -112,13 +112,13 @@ pub enum Error {
         /// What is wrong with it.
         source: cose::Error,
     },
-    /// A begin stands behind what was said in an attempt, which it makes void.
+    /// A begin message follows the messages of an attempt, and so voids them.
     #[error("message {place} of the transcript is a begin, and what stands before it is void")]
     Void {
         /// Its place, from 0.
         place: usize,
     },
-    /// A message does not count where it stands.
+    /// A message is not acceptable at its position.
     #[error("message {place} of the transcript: {source}")]
     Refused {
         /// Its place, from 0.

@@ -60,7 +60,8 @@ impl Anchor {
         self.certificate.not_after
     }
 
-    /// From which level on a cluster takes it. Servers that know no later one refuse a view with it.
+    /// The lowest level at which a cluster accepts this anchor. Servers that don't support that level reject a view
+    /// with it.
     pub fn level(&self) -> Level {
         if self.first().is_some() { Level::FIRST } else { Level::SECOND }
     }

@@ -59,7 +59,7 @@ pub enum CrlError {
     /// The certificate is not in it.
     #[error("the certificate is not in the revocation list")]
     Unlisted,
-    /// The CA may take it back.
+    /// The certificate is on hold: the CA may reinstate it.
     #[error("the revocation list has the certificate only on hold")]
     Hold,
 }
@@ -74,11 +74,11 @@ impl Anchor {
     /// The largest revocation list that is read, in bytes.
     pub const MAX_CRL_BYTES: usize = 65_535;
 
-    /// That this CA, which issued this certificate, has revoked it permanently, as its list says. Both are DER.
+    /// Checks that the revocation list of this CA, the issuer of the certificate, revokes it permanently. Both are DER.
     ///
     /// # Errors
     ///
-    /// Why the list does not say so.
+    /// If the list does not prove that.
     pub fn check_revoked(&self, certificate: &[u8], crl: &[u8]) -> Result<(), CrlError> {
         let (most, found) = (Self::MAX_CRL_BYTES, crl.len());
         if found > most {

@@ -2,9 +2,9 @@
 
 use crate::ids::Timestamp;
 
-/// Why a chain or an anchor is not one, or why a chain does not convince.
+/// Why a chain or an anchor is malformed, or why a chain fails validation.
 ///
-/// `place` is that of the certificate in its chain: 0 is the signer's, 1 its issuer's, and so on.
+/// `place` is the index of the certificate in its chain: 0 is the signer's, 1 its issuer's, and so on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// There is no certificate at all.
@@ -33,7 +33,7 @@ pub enum Error {
     Der {
         /// Its place.
         place: usize,
-        /// What the parser says.
+        /// The parser's error.
         problem: String,
     },
     /// A certificate has something that its verification does not support: another version than 3, unique identifiers,
@@ -42,10 +42,10 @@ pub enum Error {
     Unsupported {
         /// Its place.
         place: usize,
-        /// What rustls-webpki says.
+        /// The error from rustls-webpki.
         problem: webpki::Error,
     },
-    /// An extension stands twice.
+    /// An extension occurs twice.
     #[error("certificate {place} has extension {oid} twice")]
     DuplicateExtension {
         /// Its place.
@@ -53,14 +53,14 @@ pub enum Error {
         /// Which extension.
         oid: String,
     },
-    /// A certificate ends before it begins.
+    /// A certificate expires before it becomes valid.
     #[error("certificate {place} is valid from {not_before} to {not_after}, which is never")]
     Validity {
         /// Its place.
         place: usize,
         /// When it begins.
         not_before: Timestamp,
-        /// When it ends.
+        /// When it expires.
         not_after: Timestamp,
     },
     /// A certificate is not its predecessor's issuer.
@@ -73,7 +73,7 @@ pub enum Error {
         /// Its subject.
         found: String,
     },
-    /// A key has an algorithm that does not count here.
+    /// A key uses an algorithm that is not accepted here.
     #[error("the key is for algorithm {found}, not {expected}")]
     Algorithm {
         /// What it should be for.
@@ -87,7 +87,7 @@ pub enum Error {
         /// Its bytes in hexadecimal, the first 64 of them.
         found: String,
     },
-    /// A key is a point of small order: a signature under it can hold for any message.
+    /// A key is a point of small order: a signature under it can be valid for any message.
     #[error("{found} is an Ed25519 key of small order")]
     WeakKey {
         /// Its bytes in hexadecimal.
@@ -108,7 +108,7 @@ pub enum Error {
         place: usize,
         /// When it begins.
         not_before: Timestamp,
-        /// The time that counts.
+        /// The time of validation.
         at: Timestamp,
     },
     /// A certificate is no longer valid.
@@ -118,7 +118,7 @@ pub enum Error {
         place: usize,
         /// When it ended.
         not_after: Timestamp,
-        /// The time that counts.
+        /// The time of validation.
         at: Timestamp,
     },
     /// A certificate's key may not be used for this.
@@ -168,7 +168,7 @@ pub enum Error {
     Path {
         /// The anchor's subject.
         anchor: String,
-        /// What rustls-webpki says.
+        /// The error from rustls-webpki.
         problem: webpki::Error,
     },
     /// A certificate has no part in what leads to the anchor, or not in its place.
@@ -198,7 +198,7 @@ pub enum Error {
         anchor: String,
         /// When it begins.
         not_before: Timestamp,
-        /// The time that counts.
+        /// The time of validation.
         at: Timestamp,
     },
     /// The anchor is no longer valid.
@@ -208,7 +208,7 @@ pub enum Error {
         anchor: String,
         /// When it ended.
         not_after: Timestamp,
-        /// The time that counts.
+        /// The time of validation.
         at: Timestamp,
     },
     /// An anchor that names itself as its issuer did not sign itself.
@@ -216,14 +216,14 @@ pub enum Error {
     SelfSignature {
         /// The anchor's subject.
         anchor: String,
-        /// What rustls-webpki says.
+        /// The error from rustls-webpki.
         problem: webpki::Error,
     },
 }
 
 impl Error {
-    /// Whether all signatures hold, and a CA may not issue such a certificate: it is bound to other names, or to fewer
-    /// CAs below it.
+    /// Whether all signatures are valid, but the certificate violates a CA's name constraints or path length
+    /// constraint.
     pub const fn is_forbidden(&self) -> bool {
         use webpki::Error::{NameConstraintViolation, PathLenConstraintViolated};
         matches!(

@@ -24,16 +24,16 @@ pub enum Error {
 /// What is wrong with a record.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    /// It is no byte string, or not the deterministic CBOR that the format gives.
+    /// It is not a byte string, or not the canonical CBOR that the format requires.
     #[error("{0}")]
     Cbor(#[from] cbor::Error),
-    /// A signed object in it is not one.
+    /// A signed object in it is malformed.
     #[error("{0}")]
     Signed(#[from] cose::Error),
-    /// The right edge of the log is not one.
+    /// The log's Merkle frontier is malformed.
     #[error("{0}")]
     Merkle(#[from] merkle::Error),
-    /// The token is not one.
+    /// The token is malformed.
     #[error("the token: {0}")]
     Token(#[from] threshold::Error),
     /// It is larger than any that is written.
@@ -44,7 +44,7 @@ pub enum Problem {
         /// What it says.
         found: u64,
     },
-    /// The file ends within it.
+    /// The file is truncated within the record.
     #[error("the file ends within the record, {missing} bytes are missing")]
     Truncated {
         /// How many, as far as is known.
@@ -58,13 +58,13 @@ pub enum Problem {
         /// What came.
         found: &'static str,
     },
-    /// The votes of an entry do not stand in ascending order of their signers.
+    /// The votes of an entry are not in ascending order of their signers.
     #[error("the entry's votes are not sorted: vote {place} does not come after the one before it")]
     Votes {
         /// Its place, from 0.
         place: usize,
     },
-    /// A ballot says which leaves it has, and has not a bit for each.
+    /// A ballot's bitmap does not have one bit for each leaf.
     #[error("the ballot has {found} bytes or bits beyond {expected} leaves")]
     Ballot {
         /// The entry's leaves.
@@ -78,7 +78,7 @@ pub enum Problem {
         /// What came.
         found: &'static str,
     },
-    /// The end counts other records than came.
+    /// The counts in the end record don't match the records that were read.
     #[error("the end record counts {expected} records before it, but there are {found}")]
     Count {
         /// The end's.

@@ -9,7 +9,7 @@ use crate::cbor;
 use crate::ids::Digest;
 use crate::merkle::Frontier;
 
-/// Where a file stands after some record.
+/// A position in a file, after a record.
 #[derive(Clone)]
 pub struct Position {
     /// How many bytes it has up to here.
@@ -40,7 +40,7 @@ impl Position {
         Self { bytes: 0, records: 0, sequence: 0, log, digest, next }
     }
 
-    /// Whether a whole entry, with all that is kept of its leaves, or the header ends here.
+    /// Whether this is the end of the header, or of a complete entry with all its leaf records.
     pub fn is_whole(&self) -> bool {
         self.next == Next::EntryOrEnd
     }
@@ -141,11 +141,11 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// The next record; none behind the end.
+    /// The next record; `None` after the end record.
     ///
     /// # Errors
     ///
-    /// If it is none, does not belong here, or the file ends without an end.
+    /// If the record is malformed or out of order, or the file has no end record.
     #[expect(clippy::should_implement_trait, reason = "an error ends it, and an iterator would go on")]
     pub fn next(&mut self) -> Result<Option<Record>, Error> {
         self.read(Record::parse)
@@ -180,7 +180,7 @@ impl<R: Read> Reader<R> {
         Ok(Some(record))
     }
 
-    /// Where it stands: behind the last record that was given.
+    /// The position after the last record that was returned.
     pub const fn position(&self) -> &Position {
         &self.position
     }
@@ -251,7 +251,7 @@ impl<W: Write> Writer<W> {
         Self { output, position: Position::start() }
     }
 
-    /// Goes on with a file that stands at `position`, which `output` does, too.
+    /// Resumes writing a file at `position`. `output` must already be at that position.
     pub const fn resume(output: W, position: Position) -> Self {
         Self { output, position }
     }
@@ -260,7 +260,7 @@ impl<W: Write> Writer<W> {
     ///
     /// # Errors
     ///
-    /// If it is none, does not belong here, or can't be written.
+    /// If it is malformed, is out of order, or can't be written.
     pub fn put(&mut self, body: &[u8]) -> Result<Record<EncodedToken>, Error> {
         let record = Record::parse_encoded(body).map_err(|problem| self.at(problem))?;
         let framed = frame(body);
@@ -281,7 +281,7 @@ impl<W: Write> Writer<W> {
         Ok(self.output)
     }
 
-    /// Where it stands.
+    /// The current position.
     pub const fn position(&self) -> &Position {
         &self.position
     }
@@ -297,16 +297,16 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// A record as it stands in the file.
+/// Frames a record for the file.
 pub fn frame(body: &[u8]) -> Vec<u8> {
     cbor::Writer::new().bytes(body).finish()
 }
 
-/// The record at the beginning of `bytes`, in which records stand as in a file, and what follows it.
+/// Splits the first framed record off `bytes`. Returns the record and the remaining bytes.
 ///
 /// # Errors
 ///
-/// If there is no whole one.
+/// If there is no complete record.
 pub fn split(bytes: &[u8]) -> Result<(&[u8], &[u8]), cbor::Error> {
     let mut reader = cbor::Reader::new(bytes);
     let body = reader.bytes()?;

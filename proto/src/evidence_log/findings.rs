@@ -7,7 +7,7 @@ use crate::merkle::Frontier;
 /// How many findings are kept; the others are counted.
 const SHOWN: usize = 100;
 
-/// What was looked at.
+/// A kind of check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Check {
     /// Sequences, times and places.
@@ -29,7 +29,7 @@ pub enum Check {
 }
 
 impl Check {
-    /// In a word.
+    /// Its one-word name.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Order => "order",
@@ -153,7 +153,7 @@ pub struct SignedRoot {
     pub members: usize,
 }
 
-/// What came of a log.
+/// The result of verifying a log.
 #[derive(Clone, Debug)]
 pub struct Verified {
     /// The header.
@@ -164,7 +164,7 @@ pub struct Verified {
     pub sequence: u64,
     /// Time of the last entry.
     pub time: Timestamp,
-    /// How much was looked at.
+    /// How much was checked.
     pub counts: Counts,
     /// The newest log that a quorum has signed.
     pub vouched: Option<SignedRoot>,

@@ -38,7 +38,7 @@ pub struct Header {
     pub size: u64,
 }
 
-/// A vote, and which of the entry's leaves stand in its ballot.
+/// A vote, and which of the entry's leaves are in its ballot.
 #[derive(Clone, Debug)]
 pub struct Ballot {
     /// The vote.
@@ -48,12 +48,12 @@ pub struct Ballot {
 }
 
 impl Ballot {
-    /// Whether the leaf at `place` stands in it.
+    /// Whether the ballot includes the leaf at `place`.
     pub fn has(&self, place: usize) -> bool {
         self.leaves.get(place / 8).is_some_and(|byte| byte >> (place % 8) & 1 == 1)
     }
 
-    /// The hashes, of these of the entry's leaves, that stand in it.
+    /// Selects, from the hashes of the entry's leaves, those that the ballot includes.
     pub fn chosen(&self, hashes: &[Digest]) -> Vec<Digest> {
         let chosen = hashes.iter().enumerate().filter(|(place, _)| self.has(*place));
         chosen.map(|(_, hash)| *hash).collect()
@@ -77,7 +77,7 @@ pub struct Entry {
     pub votes: Vec<Ballot>,
 }
 
-/// A token that is not parsed yet: parsing takes ten times as long as reading all else of a leaf.
+/// A token that is not parsed yet: parsing takes ten times as long as reading the rest of a leaf.
 pub type EncodedToken = [u8; Token::SIZE];
 
 /// What the node keeps of one leaf.
@@ -216,7 +216,7 @@ impl Entry {
         self.log_size.saturating_sub(self.leaves.len() as u64)
     }
 
-    /// The certificate of the leaf at `place`, if so many votes in it are for that: with just as many.
+    /// The quorum certificate of the leaf at `place`, with exactly `q` votes; `None` if fewer votes include the leaf.
     pub fn certificate(&self, place: usize, q: usize) -> Option<Certificate> {
         let (leaf, hashes) =
             (*self.leaves.get(place)?, self.leaves.iter().map(Leaf::hash).collect::<Vec<_>>());
@@ -383,7 +383,7 @@ impl Record {
     ///
     /// # Errors
     ///
-    /// If it is none.
+    /// If it is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
         Record::parse_encoded(bytes)?.decode()
     }

@@ -13,7 +13,7 @@ const TOGETHER: usize = 128;
 /// Where a token stands: which log, and the leaf's index in it.
 type Place = (usize, u64);
 
-/// A token that is not the cluster's for what it stands with.
+/// A token that is not the cluster's signature on the verdict that it accompanies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidToken {
     /// In which log.
@@ -56,7 +56,7 @@ impl Tokens {
         self.waiting.len() >= TOGETHER
     }
 
-    /// Verifies all that wait; gives those that are wrong.
+    /// Verifies all pending tokens, and returns the invalid ones.
     pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidToken> {
         let (waiting, mut refused) = (std::mem::take(&mut self.waiting), Vec::new());
         self.known.clear();

@@ -61,11 +61,11 @@ pub struct Verifier<'t> {
 }
 
 impl<'t> Verifier<'t> {
-    /// For the log with this header; `log` says which of several it is.
+    /// Creates a verifier for the log with this header; `log` says which of several it is.
     ///
     /// # Errors
     ///
-    /// In words, if it is not of the trusted cluster, or of a view that the trust file does not have.
+    /// A message, if the log is not from the trusted cluster, or is from a view that the trust file does not have.
     pub fn new(header: Header, trust: &'t Trust, log: usize) -> Result<Self, String> {
         let (expected, found) = (trust.cluster(), header.cluster);
         if expected != found {
@@ -108,7 +108,7 @@ impl<'t> Verifier<'t> {
         self
     }
 
-    /// Continues as if it had taken the records of the next section itself. Its tokens must have been verified.
+    /// Continues as if it had processed the records of the next section itself. Its tokens must have been verified.
     pub fn append(&mut self, section: Self) {
         let (own, Verified { log, sequence, time, counts, vouched, findings, notes, .. }) =
             (&mut self.verified, section.verified);
@@ -122,12 +122,12 @@ impl<'t> Verifier<'t> {
         }
     }
 
-    /// How much was looked at so far.
+    /// How much has been checked so far.
     pub const fn counts(&self) -> &Counts {
         &self.verified.counts
     }
 
-    /// Takes the next record behind the header; its token goes to `tokens`.
+    /// Processes the next record after the header, and adds its token to `tokens`.
     pub fn take(&mut self, record: Record, tokens: &mut Tokens) {
         match record {
             // A reader lets no second one through.
@@ -385,8 +385,8 @@ impl<'t> Verifier<'t> {
         }
     }
 
-    /// Says that nothing more comes, and that all tokens were verified. `now` is the time of whoever verifies: the
-    /// log's maker could say that statements were dropped at any other.
+    /// Finishes the verification. All tokens must have been verified. `now` must come from the verifier's own clock:
+    /// the log's author could choose a time that justifies deleted statements.
     pub fn finish(mut self, now: Timestamp) -> Verified {
         let seen = self.take_seen();
         self.check_once(seen);

@@ -10,13 +10,13 @@ pub struct InclusionProof {
     pub tree_size: u64,
     /// Which of them it is, counted from 0.
     pub leaf_index: u64,
-    /// The hashes beside the path from the leaf to the root, from the leaf upwards.
+    /// The sibling hashes along the path from the leaf to the root, in that order.
     pub path: Vec<Digest>,
 }
 
 impl InclusionProof {
-    /// That the leaf with hash `leaf` is in the tree with root `root`, at this proof's index and size
-    /// (RFC 9162 §2.1.3.2).
+    /// Verifies that the leaf with hash `leaf` is in the tree with root `root`, at this proof's index and size (RFC
+    /// 9162 §2.1.3.2).
     pub fn verify(&self, leaf: &Digest, root: &Digest) -> Result<(), Error> {
         let Self { tree_size: size, leaf_index: index, ref path } = *self;
         check_size(size)?;
@@ -33,7 +33,7 @@ impl InclusionProof {
     }
 }
 
-/// That a tree grew out of another, by leaves appended to it.
+/// A proof that a tree is an append-only extension of another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsistencyProof {
     /// How many leaves the older tree has, at least 1.
@@ -45,10 +45,10 @@ pub struct ConsistencyProof {
 }
 
 impl ConsistencyProof {
-    /// That the tree with root `new_root` begins with the leaves of the tree with root `old_root`, at this proof's
-    /// sizes (RFC 9162 §2.1.4.2).
+    /// Verifies that the tree with root `new_root` begins with the leaves of the tree with root `old_root`, at this
+    /// proof's sizes (RFC 9162 §2.1.4.2).
     ///
-    /// Refused for an empty older tree ([`Error::FromEmpty`]): whoever starts from nothing needs no proof.
+    /// Fails for an empty older tree ([`Error::FromEmpty`]): it needs no proof.
     pub fn verify(&self, old_root: &Digest, new_root: &Digest) -> Result<(), Error> {
         let Self { old_size: old, new_size: new, ref path } = *self;
         check_sizes(old, new)?;

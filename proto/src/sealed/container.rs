@@ -13,7 +13,7 @@ pub const MAGIC: [u8; 8] = *b"FPSEAL1\n";
 /// The greatest length of a container's header, in bytes.
 pub const MAX_HEADER: u32 = 64 * 1024;
 
-/// Reads a container's header. The reader then stands at the body: nothing beyond the header is read.
+/// Reads a container's header. The reader is then positioned at the body: nothing beyond the header is read.
 ///
 /// # Errors
 ///
@@ -54,7 +54,7 @@ pub fn write_header<W: Write>(header: &[u8], mut out: W) -> Result<(), Error> {
         .map_err(Error::Write)
 }
 
-/// SHA-256 of a body, from where the reader stands to its end: the digest that the NRO names.
+/// SHA-256 of a body, from the reader's position to its end: the digest that the NRO names.
 ///
 /// # Errors
 ///

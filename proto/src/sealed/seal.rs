@@ -55,7 +55,7 @@ pub struct SealParameters {
 /// Who can open a mail once it is released.
 #[derive(Clone, Debug)]
 pub enum DecryptionPolicy {
-    /// CMP1: whoever holds it and the token.
+    /// CMP1: anybody with the mail and the token.
     Cmp1,
     /// CMP2: these two, with the token.
     Cmp2 {
@@ -92,7 +92,7 @@ pub fn content_commitment<R: Read>(salt: &Salt, mail: R) -> Result<Digest, Error
     Ok(Digest::new(hasher.finalize().into()))
 }
 
-/// Seals a mail of any size: writes the body, and gives its digest. All randomness is the operating system's.
+/// Seals a mail of any size: writes the body, and returns its digest. All randomness comes from the operating system.
 ///
 /// # Errors
 ///

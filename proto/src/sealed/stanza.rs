@@ -25,8 +25,8 @@ enum Body {
     Cmp2 { digest: Digest, copies: [[u8; COPY]; 2] },
 }
 
-/// Reads the age header of a body and checks its stanza: the protocol's type, for this exchange, and no other
-/// beside it. To be done before anything is signed. More than the header may be read.
+/// Reads the age header of a body and checks its stanza: it must be the only one, have the protocol's type, and name
+/// this exchange. Call this before anything is signed. More than the header may be read.
 ///
 /// # Errors
 ///
@@ -77,13 +77,13 @@ impl Stanza {
         }
     }
 
-    /// The lock, for the recipient or the sender: in CMP2 out of the copy that `key` opens. To be done before
+    /// The lock, for the recipient or the sender. In CMP2 it is decrypted from the copy for `key`. Call this before
     /// anything is signed. In CMP1 the key is not needed.
     ///
     /// # Errors
     ///
-    /// [`Error::NoCopy`], [`Error::OtherLock`] if the copy holds another lock than the stanza names, or
-    /// [`Error::Lock`] if what it holds is none.
+    /// [`Error::NoCopy`], [`Error::OtherLock`] if the copy contains a different lock than the stanza names, or
+    /// [`Error::Lock`] if the lock is malformed.
     pub fn lock_for(&self, key: &SealingKey) -> Result<LockedKey, Error> {
         let Body::Cmp2 { digest: expected, copies } = &self.body else { return self.lock_in_the_open() };
         let bytes = copies

@@ -138,11 +138,11 @@ impl DealingCommitment {
         q * (q + 1) / 2 * PublicKey::SIZE
     }
 
-    /// Reads a commitment; its length says for which threshold it is.
+    /// Reads a commitment; its length determines the threshold.
     ///
     /// # Errors
     ///
-    /// [`Error::Length`] if no threshold from 1 to 64 has so many points, and those of [`PublicKey::parse`] for each.
+    /// [`Error::Length`] if no threshold from 1 to 64 has this many points, and those of [`PublicKey::parse`] for each.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let (what, found) = ("dealing's commitment", bytes.len());
         let q = (1..=Quorum::MAX_SERVERS).find(|q| Self::size(*q) >= found).unwrap_or(Quorum::MAX_SERVERS);
@@ -197,7 +197,7 @@ impl DealingCommitment {
 /// # Errors
 ///
 /// [`Error::Threshold`] if there are none or their thresholds differ; [`Error::Identity`] if they cancel out, which no
-/// dealer can bring about while one other is honest.
+/// dealer can cause as long as one other dealer is honest.
 pub fn sum_of_commitments(dealings: &[&DealingCommitment]) -> Result<Commitment, Error> {
     let q = dealings.first().map_or(0, |first| first.q);
     if let Some(other) = dealings.iter().find(|dealing| dealing.q != q) {

@@ -99,7 +99,7 @@ impl Commitment {
     }
 }
 
-/// Deals a fresh key: any `q` of the `n` shares make a token. Whoever runs this has seen the whole key.
+/// Deals a fresh key: any `q` of the `n` shares make a token. The caller sees the whole key.
 ///
 /// # Errors
 ///

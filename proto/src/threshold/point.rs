@@ -117,9 +117,9 @@ point! {
 
 /// One member's share of a signature by the cluster: a point of the curve, not the identity.
 ///
-/// It goes uncompressed, and whether it lies in the right group is left open: to take the root and to check the group
-/// would cost more than to combine, and would be done `q` times. [`combine`](super::combine) checks the group of what
-/// it made, and [`SharePublicKey::verify`] that of the share.
+/// It is encoded uncompressed, and parsing does not check its subgroup: decompression and that check would cost more
+/// than combining, and would be done `q` times. [`combine`](super::combine) checks the subgroup of its result, and
+/// [`SharePublicKey::verify`] that of the share.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Share(pub(super) G2Affine);
 

@@ -27,7 +27,7 @@ pub enum Language {
 }
 
 impl Language {
-    /// All of them.
+    /// All languages.
     pub const ALL: &'static [Self] =
         &[Self::English, Self::German, Self::Italian, Self::French, Self::Spanish];
 
@@ -97,7 +97,7 @@ impl Texts {
     }
 
     /// Texts for the language tag `code`, with the messages of the Fluent file `overrides` in place of the built-in
-    /// ones. What it lacks comes from the built-in language of that tag, else from English. Other ids are ignored.
+    /// ones. Missing messages fall back to the built-in language of that tag, then to English. Other ids are ignored.
     ///
     /// # Errors
     ///
