@@ -7,7 +7,7 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
@@ -42,8 +42,9 @@ struct Method {
     method: String,
     /// None where a call streams: that lasts as long as its caller likes.
     seconds: Option<Histogram>,
-    /// By far the most frequent.
+    /// By far the most frequent, the second under overload.
     ok: Counter,
+    exhausted: OnceLock<Counter>,
 }
 
 impl Method {
@@ -53,13 +54,15 @@ impl Method {
             .then(|| histogram!("fairpost_grpc_request_seconds", "service" => one, "method" => two));
         let ok = ended(&service, &method, Code::Ok);
         ok.absolute(0);
-        Self { service, method, seconds, ok }
+        Self { service, method, seconds, ok, exhausted: OnceLock::new() }
     }
 
     fn end(&self, code: Code, started: Instant) {
+        let counter = || ended(&self.service, &self.method, code);
         match code {
             Code::Ok => self.ok.increment(1),
-            _ => ended(&self.service, &self.method, code).increment(1),
+            Code::ResourceExhausted => self.exhausted.get_or_init(counter).increment(1),
+            _ => counter().increment(1),
         }
         if let Some(seconds) = &self.seconds {
             seconds.record(started.elapsed());
@@ -165,8 +168,9 @@ where
         Box::pin(async move {
             let response = answer.await?;
             // An error without a body has its status among the headers.
-            if let Some(status) = Status::from_header_map(response.headers()) {
-                call.end(status.code());
+            if let Some(code) = code_in(response.headers()) {
+                call.end(code);
+                return Ok(response);
             }
             Ok(response.map(|body| {
                 seen(body, move |part, _| {
@@ -176,6 +180,11 @@ where
             }))
         })
     }
+}
+
+/// Reads only the code: decoding the whole status is a large part of what a rejection costs.
+fn code_in(headers: &http::HeaderMap) -> Option<Code> {
+    headers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()))
 }
 
 struct Call {
@@ -189,8 +198,8 @@ impl Call {
     fn see(&mut self, part: &BodyPart) {
         match part {
             Poll::Ready(Some(Ok(frame))) => {
-                if let Some(status) = frame.trailers_ref().and_then(Status::from_header_map) {
-                    self.end(status.code());
+                if let Some(code) = frame.trailers_ref().and_then(code_in) {
+                    self.end(code);
                 }
             }
             Poll::Ready(Some(Err(status))) => self.end(status.code()),

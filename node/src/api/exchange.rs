@@ -1,5 +1,6 @@
 //! The service for senders and recipients, within one epoch. [`router`] finds the epoch.
 
+pub mod early_shed;
 mod forward;
 pub mod router;
 
@@ -19,7 +20,7 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{self, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::posting::Posting;
 use fairpost_proto::request::Method;
-use fairpost_proto::terms::Terms;
+use fairpost_proto::terms::ExchangeTerms;
 use fairpost_proto::vote::Certificate;
 use futures::stream::BoxStream;
 use tokio::task::unconstrained;
@@ -136,12 +137,22 @@ impl ExchangeService {
         if let Some(permit) = self.admission.window.try_enter(source) {
             return Ok(Some(permit));
         }
-        let Some(terms) = claimed_terms(request) else { return Ok(None) };
+        let Some(terms) = claimed_terms(request.get_ref()) else { return Ok(None) };
         let exchange = terms.exchange();
         if self.is_urgent(method, &terms) || self.has_token(&exchange)? {
             return Ok(None);
         }
         self.enter(source, method, &exchange, false).await.map(Some)
+    }
+
+    /// The rejection that [`Self::enter_early`] would return at once for a new exchange, if any.
+    fn shed_at_once(&self, source: Source, method: Method, request: &PartyRequest) -> Option<Status> {
+        let terms = claimed_terms(request)?;
+        let exchange = terms.exchange();
+        if self.is_urgent(method, &terms) || self.contact.stands(&exchange).ok()? {
+            return None;
+        }
+        self.admission.window.shed_if_last(source, (method, &exchange, false))
     }
 
     async fn enter(
@@ -157,7 +168,7 @@ impl ExchangeService {
     }
 
     /// Whether this is a receipt that can't wait for many retries.
-    fn is_urgent(&self, method: Method, terms: &Terms) -> bool {
+    fn is_urgent(&self, method: Method, terms: &ExchangeTerms) -> bool {
         let left = terms.expires.millis().saturating_sub(clock::now().millis());
         method == Method::Redeem && (1..=self.contact.near_millis().max(URGENT.millis())).contains(&left)
     }
@@ -381,7 +392,7 @@ impl Service for ExchangeService {
     async fn get_share(&self, request: Request<PartyRequest>) -> Answer<ShareParts> {
         // Released clients ask every member for shares while their receipt is being shed.
         if self.admission.window.is_full()
-            && let Some(terms) = claimed_terms(&request)
+            && let Some(terms) = claimed_terms(request.get_ref())
             && !self.contact.stands(&terms.exchange())?
         {
             return Err(self.admission.window.shed());
@@ -396,8 +407,8 @@ impl Service for ExchangeService {
 }
 
 /// The terms that a request claims, of which nothing is verified.
-fn claimed_terms(request: &Request<PartyRequest>) -> Option<Terms> {
-    cose::unverified_payload::<Nro>(&request.get_ref().nro).ok().map(|nro| nro.terms)
+fn claimed_terms(request: &PartyRequest) -> Option<ExchangeTerms> {
+    cose::unverified_payload::<Nro>(&request.nro).ok().map(|nro| nro.terms)
 }
 
 fn proof(exchange: Exchange, certificate: &Certificate, token: VerifiedToken) -> ProofParts {

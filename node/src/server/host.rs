@@ -39,6 +39,7 @@ use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
 use crate::api::epoch_engines::Engines;
 use crate::api::epochs::EpochService;
+use crate::api::exchange::early_shed::EarlyShedLayer;
 use crate::api::exchange::router::ExchangeRouter;
 use crate::api::history::HistoryService;
 use crate::api::revocation_status::RevocationsService;
@@ -167,6 +168,7 @@ impl Host {
                 fairpost_api::FILE_DESCRIPTOR_SET,
                 tonic_health::pb::FILE_DESCRIPTOR_SET,
             ]))
+            .layer(EarlyShedLayer { admission: Arc::clone(&self.admission), engines: self.engines.clone() })
             .layer(arrivals)
             .add_routes(self.add_services(with_reflection(routes)?, halted));
         let mut halted = halted.clone();

@@ -13,7 +13,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{Answer, Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp};
 use fairpost_proto::request;
-use fairpost_proto::terms::{self, Fields, Recipient, Sender, Terms};
+use fairpost_proto::terms::{self, ExchangeTerms, Fields, Recipient, Sender};
 use fairpost_proto::trust::Trust;
 use rand::RngCore as _;
 
@@ -32,14 +32,14 @@ const MAIL: &[u8] =
 pub enum Error {
     /// The terms do not go together.
     #[error(transparent)]
-    Terms(#[from] terms::Error),
+    ExchangeTerms(#[from] terms::Error),
     /// Signing failed.
     #[error(transparent)]
     Identity(#[from] identity::Error),
     /// A card does not convince.
     #[error(transparent)]
     Card(#[from] card::Error),
-    /// Sealing failed.
+    /// SealParameters failed.
     #[error(transparent)]
     Seal(#[from] seal::Error),
     /// A thread ended before its work was done.
@@ -113,7 +113,7 @@ fn one(
         (sealed.nro, Some(mail))
     } else {
         let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
-        let terms = Terms::new(Fields {
+        let terms = ExchangeTerms::new(Fields {
             protocol: Protocol::Cmp2,
             cluster: trust.cluster(),
             nonce: random(),

@@ -1,7 +1,7 @@
 //! What a server remembers of a connection while it is open.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -11,6 +11,8 @@ use futures::task::AtomicWaker;
 
 /// How many keys of parties are remembered for one connection; the oldest gives way.
 const KEYS: usize = 256;
+/// For how many ticks reads and writes are batched after a request was shed.
+pub(super) const BATCHED_TICKS: u8 = 5;
 
 /// A connection: how busy it is, and who has proven to sign over it.
 #[derive(Debug)]
@@ -20,6 +22,7 @@ pub struct Connection {
     usage: Mutex<Usage>,
     proven: Mutex<VecDeque<KeyId>>,
     cut: AtomicBool,
+    batched_ticks: AtomicU8,
     /// Of the task that reads and writes.
     driver: AtomicWaker,
 }
@@ -49,6 +52,7 @@ impl Connection {
             usage: Mutex::new(usage),
             proven: Mutex::new(VecDeque::new()),
             cut: AtomicBool::new(false),
+            batched_ticks: AtomicU8::new(0),
             driver: AtomicWaker::new(),
         })
     }
@@ -92,6 +96,22 @@ impl Connection {
     /// Whether any key has.
     pub fn has_proven_any(&self) -> bool {
         !self.proven.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Batches reads and writes for a short time, which makes rejections cheaper and adds some latency.
+    pub fn batch_io(&self) {
+        self.batched_ticks.store(BATCHED_TICKS, Ordering::Relaxed);
+    }
+
+    pub(super) fn batches_io(&self) -> bool {
+        self.batched_ticks.load(Ordering::Relaxed) > 0
+    }
+
+    /// Uses up one of the batched ticks. Returns whether one was left.
+    pub(super) fn take_batched_tick(&self) -> bool {
+        self.batched_ticks
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .is_ok()
     }
 
     /// Ends the connection at once, with all that is in progress on it.

@@ -21,6 +21,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
+use super::batching::BatchingStream;
 use super::concurrency::{ConcurrencyLimit, ConnectionSlot, Connections, Source};
 use super::connection::Connection;
 use super::peer::{Error, PeerCertificate};
@@ -302,8 +303,9 @@ async fn shake_hands(
         next: options.idle,
         look: Box::pin(sleep(options.first_request)),
     });
-    let stream = YieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port) };
+    let stream = BatchingStream::new(stream, Arc::clone(&info.connection));
+    let stream = YieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     Ok(TlsStream { stream, info, cut, _seat: seat })
 }
 
@@ -336,7 +338,7 @@ fn of_one_connection(error: &io::Error) -> bool {
 
 /// A connection with a finished handshake.
 pub struct TlsStream {
-    stream: YieldingReader<tokio_rustls::server::TlsStream<TcpStream>>,
+    stream: YieldingReader<BatchingStream<tokio_rustls::server::TlsStream<TcpStream>>>,
     info: ConnectInfo,
     /// None for whom the server knows: those may be silent, and are found dead by pings.
     cut: Option<Cut>,

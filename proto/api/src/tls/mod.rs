@@ -31,6 +31,7 @@
 //!   `a_connection_without_a_request_is_cut`), also where nothing can be written (test
 //!   `a_connection_that_takes_nothing_is_cut_as_well`).
 
+mod batching;
 mod channel;
 mod concurrency;
 mod config;

@@ -135,6 +135,18 @@ impl Window {
             .map_err(|retry| self.refusal(retry))
     }
 
+    /// Whether the queue is full too.
+    pub(crate) fn overflows(&self) -> bool {
+        self.0.state.lock().queue.overflows()
+    }
+
+    /// The rejection that [`Self::enter`] would return at once for a request that is not urgent, if any.
+    pub(crate) fn shed_if_last(&self, source: Source, what: impl Hash) -> Option<Status> {
+        let request = Request { source, key: self.0.keys.hash_one(what), is_urgent: false };
+        let retry = self.0.state.lock().queue.shed_if_last(request, jitter(), Instant::now())?;
+        Some(self.refusal(retry))
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.0.state.lock().queue.is_full()
     }

@@ -92,14 +92,10 @@ impl<S: Copy + Eq + Hash> Queue<S> {
     /// Queues a request. Returns its ticket, and the ticket that has to be [shed](Self::shed) now, if any: that may be
     /// the same.
     pub(super) fn push(&mut self, request: Request<S>, now: Instant) -> (u64, Option<u64>) {
-        // Who returns too early has no seniority this time.
-        let shed =
-            self.shed.peek(&request.key).filter(|shed| (shed.due..shed.due + REMEMBERED.1).contains(&now));
-        let (since, ticket) = (shed.map_or(now, |shed| shed.since), self.number());
+        let (since, ticket) = (self.since(&request, now), self.number());
         self.waiting.push(Waiter { ticket, request, since });
         self.change(request.source, |load| load.waiting += 1);
-        let room = (QUEUE_TIME.div_duration_f64(self.size.interval()) as usize).max(FLOOR);
-        if self.waiting.len() <= room {
+        if self.waiting.len() <= self.room() {
             return (ticket, None);
         }
         let last = self
@@ -107,6 +103,34 @@ impl<S: Copy + Eq + Hash> Queue<S> {
             .iter()
             .max_by_key(|waiter| self.rank(waiter, |load| load.in_progress + load.waiting));
         (ticket, last.map(|waiter| waiter.ticket))
+    }
+
+    /// Whether the next request that is pushed would have one shed.
+    pub(super) fn overflows(&self) -> bool {
+        self.waiting.len() >= self.room()
+    }
+
+    /// Sheds the request if [`Self::push`] would name it as the one to shed, and returns its retry delay. Otherwise it
+    /// changes nothing.
+    pub(super) fn shed_if_last(
+        &mut self,
+        request: Request<S>,
+        jitter: f64,
+        now: Instant,
+    ) -> Option<Duration> {
+        let (since, ticket) = (self.since(&request, now), u64::MAX);
+        if !self.overflows() {
+            return None;
+        }
+        self.change(request.source, |load| load.waiting += 1);
+        let rank = |waiter| self.rank(waiter, |load| load.in_progress + load.waiting);
+        let arriving = Waiter { ticket, request, since };
+        let is_last = {
+            let own = rank(&arriving);
+            self.waiting.iter().all(|waiter| rank(waiter) < own)
+        };
+        self.change(request.source, |load| load.waiting -= 1);
+        is_last.then(|| self.remember_shed(&arriving, jitter, now))
     }
 
     /// Admits the next request that waits, if there is room. Returns its ticket, and the number for [`Self::finish`].
@@ -124,13 +148,30 @@ impl<S: Copy + Eq + Hash> Queue<S> {
     /// Takes a request out of the queue, and remembers how long it has tried. Returns when it should retry: `jitter`
     /// times as late as its turn among those that were shed.
     pub(super) fn shed(&mut self, ticket: u64, jitter: f64, now: Instant) -> Option<Duration> {
-        let Waiter { request, since, .. } = self.remove(ticket)?;
+        let waiter = self.remove(ticket)?;
+        Some(self.remember_shed(&waiter, jitter, now))
+    }
+
+    fn remember_shed(&mut self, waiter: &Waiter<S>, jitter: f64, now: Instant) -> Duration {
+        let Waiter { request, since, .. } = *waiter;
         self.last_due = (self.last_due.max(now) + self.size.interval() / RETURNS).min(now + RETRY.1);
         let retry = if request.is_urgent { RETRY.0 } else { self.retry(now) }.mul_f64(jitter);
         let known = self.shed.peek(&request.key).filter(|shed| now < shed.due + REMEMBERED.1);
         let since = known.map_or(since, |shed| shed.since);
         self.shed.insert(request.key, Shed { since, due: now + retry });
-        Some(retry)
+        retry
+    }
+
+    /// Since when the request has tried. A retry that comes too early has no seniority this time.
+    fn since(&self, request: &Request<S>, now: Instant) -> Instant {
+        let shed =
+            self.shed.peek(&request.key).filter(|shed| (shed.due..shed.due + REMEMBERED.1).contains(&now));
+        shed.map_or(now, |shed| shed.since)
+    }
+
+    /// How many requests may wait.
+    fn room(&self) -> usize {
+        (QUEUE_TIME.div_duration_f64(self.size.interval()) as usize).max(FLOOR)
     }
 
     /// The present retry delay, without jitter.

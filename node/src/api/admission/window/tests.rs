@@ -147,3 +147,31 @@ async fn the_excess_is_refused_at_once() {
     drop(waiting);
     assert_eq!(window.depth(), (0, 0));
 }
+
+proptest::proptest! {
+    #[test]
+    fn the_shortcut_sheds_what_the_queue_would(
+        arrivals in proptest::collection::vec((0..3_u8, 0..600_u64, proptest::bool::weighted(0.05), 0..40_u64), 900),
+    ) {
+        let mut now = Instant::now();
+        let (mut plain, mut short) = (Queue::new(4, now), Queue::new(4, now));
+        let mut shortcuts = 0;
+        for (source, key, is_urgent, millis) in arrivals {
+            now += Duration::from_millis(millis);
+            let request = Request { source, key, is_urgent };
+            // The retry delay of this request, if it is the one to be shed.
+            let push = |queue: &mut Queue<u8>| {
+                let (ticket, excess) = queue.push(request, now);
+                excess.and_then(|excess| queue.shed(excess, 1.0, now).filter(|_| excess == ticket))
+            };
+            let at_once = short.shed_if_last(request, 1.0, now);
+            proptest::prop_assert_eq!(at_once, push(&mut plain));
+            match at_once {
+                Some(_) => shortcuts += 1,
+                None => proptest::prop_assert_eq!(push(&mut short), None),
+            }
+            proptest::prop_assert_eq!(short.depth(), plain.depth());
+        }
+        proptest::prop_assert!(shortcuts > 0);
+    }
+}

@@ -1,0 +1,158 @@
+//! Batches the reads and writes of a connection whose requests are being shed.
+//!
+//! A rejection on its own costs a wake-up with cold caches, a read and a write. In batches it costs about half as much.
+//! Batching delays a request by [`TICK`] at most, and does not limit the throughput.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+use super::connection::Connection;
+
+/// Half of the shortest retry delay.
+const TICK: Duration = Duration::from_millis(100);
+
+pub(super) struct BatchingStream<S> {
+    stream: S,
+    connection: Arc<Connection>,
+    /// Set once all that had arrived is read.
+    next_read: Option<Pin<Box<Sleep>>>,
+    has_yielded: bool,
+}
+
+impl<S> BatchingStream<S> {
+    pub(super) const fn new(stream: S, connection: Arc<Connection>) -> Self {
+        Self { stream, connection, next_read: None, has_yielded: false }
+    }
+
+    fn poll_next_read(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(next_read) = &mut self.next_read {
+            ready!(next_read.as_mut().poll(context));
+            self.next_read = None;
+        }
+        Poll::Ready(())
+    }
+
+    /// Yields once before a write, so that the tasks that are ready can add their responses to it.
+    fn poll_next_write(&mut self, context: &Context<'_>) -> Poll<()> {
+        if std::mem::take(&mut self.has_yielded) || !self.connection.batches_io() {
+            return Poll::Ready(());
+        }
+        self.has_yielded = true;
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+/// All connections share the ticks, so that one wake-up serves them all.
+fn until_next_tick() -> Duration {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    TICK.saturating_sub(Duration::from_millis(u64::from(now.subsec_millis()) % TICK.as_millis() as u64))
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for BatchingStream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(self.poll_next_read(context));
+        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if read.is_pending() && self.connection.take_batched_tick() {
+            self.next_read = Some(Box::pin(sleep(until_next_tick())));
+            // Registers the timer. If it has expired already, the stream wakes this task.
+            let _ = self.poll_next_read(context);
+        }
+        read
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for BatchingStream<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_next_write(context));
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffers: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_next_write(context));
+        Pin::new(&mut self.stream).poll_write_vectored(context, buffers)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+
+    use super::*;
+    use crate::tls::connection::BATCHED_TICKS;
+
+    fn connected() -> (DuplexStream, BatchingStream<DuplexStream>) {
+        let (client, server) = duplex(1 << 20);
+        (client, BatchingStream::new(server, Connection::new()))
+    }
+
+    /// Whether a byte that arrives while the server waits for one is read at once.
+    async fn is_read_at_once(client: &mut DuplexStream, server: &mut BatchingStream<DuplexStream>) -> bool {
+        assert!(server.read_u8().now_or_never().is_none());
+        client.write_u8(7).await.unwrap();
+        server.read_u8().now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn reads_are_batched_only_while_shedding() {
+        let (mut client, mut server) = connected();
+        assert!(is_read_at_once(&mut client, &mut server).await);
+
+        server.connection.batch_io();
+        for _ in 0..BATCHED_TICKS {
+            assert!(!is_read_at_once(&mut client, &mut server).await);
+            client.write_all(&vec![7; 500_000]).await.unwrap();
+            server.read_u8().await.unwrap();
+            for part in vec![0; 500_000].chunks_mut(50_000) {
+                let read = server.read_exact(part).now_or_never();
+                assert!(read.is_some(), "all that has arrived is read in one tick");
+            }
+        }
+        assert!(is_read_at_once(&mut client, &mut server).await);
+    }
+
+    #[tokio::test]
+    async fn batched_writes_yield_but_never_wait() {
+        let (mut client, mut server) = connected();
+        assert!(server.write_u8(1).now_or_never().is_some());
+        server.connection.batch_io();
+        for byte in 2..=10 {
+            assert!(server.write_u8(byte).now_or_never().is_none());
+            assert!(server.write_u8(byte).now_or_never().is_some());
+        }
+        let mut written = [0; 10];
+        client.read_exact(&mut written).await.unwrap();
+        assert!(written.into_iter().eq(1..=10));
+    }
+}
