@@ -2,6 +2,7 @@
 
 mod shell;
 
+use std::ffi::OsStr;
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -85,6 +86,7 @@ fn main() -> ExitCode {
 
 /// Runs a node until it is asked to stop.
 fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
+    limit_malloc_arenas();
     let form = match format {
         LogFormat::Text => log_output::OutputFormat::Text,
         LogFormat::Json => log_output::OutputFormat::Json,
@@ -111,12 +113,33 @@ fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
     Err(error)
 }
 
+/// Restarts the program with a limit on glibc's malloc arenas, unless the operator has set one.
+///
+/// By default there are up to eight for each core, and each keeps the most memory that it ever needed. The databases
+/// allocate from many threads, so the process would grow to several times their budget. The variable is the only way to
+/// set the limit without unsafe code. If the restart fails, the server runs without the limit.
+fn limit_malloc_arenas() {
+    const VARIABLE: &str = "MALLOC_ARENA_MAX";
+    if cfg!(target_env = "gnu")
+        && std::env::var_os(VARIABLE).is_none()
+        // By its real path, from which `ps` takes the name.
+        && let Ok(program) = std::env::current_exe()
+    {
+        let _ = same_command(program).env(VARIABLE, "2").exec();
+    }
+}
+
+/// This process's command line, for another executable file.
+fn same_command(program: impl AsRef<OsStr>) -> std::process::Command {
+    let (mut arguments, mut command) = (std::env::args_os(), std::process::Command::new(program));
+    command.arg0(arguments.next().unwrap_or_else(|| "fairpostd".into())).args(arguments);
+    command
+}
+
 /// Runs the same program anew, in this process: with nothing left in memory. It comes back only if that fails.
 fn start_again() -> std::io::Error {
-    let mut arguments = std::env::args_os();
-    let name = arguments.next().unwrap_or_else(|| "fairpostd".into());
     // Also where the file was replaced meanwhile.
-    std::process::Command::new("/proc/self/exe").arg0(name).args(arguments).exec()
+    same_command("/proc/self/exe").exec()
 }
 
 fn start(config: PathBuf, logs: LogLayer, manager: &SystemdNotifier) -> anyhow::Result<server::StopReason> {

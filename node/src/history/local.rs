@@ -129,7 +129,7 @@ impl Handle {
             self.check_room()?;
             let (store, local) = (store.clone(), Arc::clone(local));
             let copied = background::spawn_for(size, move || {
-                let entries = local.read(next, last)?;
+                let entries = store::without_caching(|| local.read(next, last))?;
                 let count = entries.len() as u64;
                 store.put_entries(&local.view, AppendMode::From(&local.name), entries)?;
                 if next + count > last {

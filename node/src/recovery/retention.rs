@@ -103,7 +103,7 @@ impl Service {
         if last.kept_from == kept_from || is_recent || !self.ledger.erase_dropped().await? {
             return Ok(false);
         }
-        self.witness.erase_dropped().await?;
+        self.witness.erase_dropped(&mut self.ledger.pace()).await?;
         self.ledger.put_erasure(Erasure { began: now, kept_from }).await?;
         info!("erased deleted evidence from the database files");
         Ok(true)

@@ -11,8 +11,10 @@ use rocksdb::{
     Options, PrefixRange, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteBufferManager, WriteOptions,
 };
 
+use super::caching::{read_options, without_caching};
 use super::write_batch::WriteOp;
 use super::{Durability, Error, Sink, WriteOps, torn_writes};
+use crate::host::background::Pace;
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 
@@ -20,18 +22,32 @@ pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Column {
     name: &'static str,
-    filtered: bool,
+    filters: Filters,
+}
+
+/// Where a column has Bloom filters, which speed up lookups of absent keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Filters {
+    None,
+    Files,
+    FilesAndMemtable,
 }
 
 impl Column {
     pub const fn new(name: &'static str) -> Self {
-        Self { name, filtered: true }
+        Self { name, filters: Filters::Files }
+    }
+
+    /// A column that every request searches, mostly in vain. A memtable's filter counts against the write buffers even
+    /// while the memtable is empty, so filters for all columns would cause constant flushes.
+    pub const fn searched_often(name: &'static str) -> Self {
+        Self { name, filters: Filters::FilesAndMemtable }
     }
 
     /// The same, where keys that are looked up are there, or lie beyond all that are, or where only ranges are read: it has no filter that
     /// tells which keys are not there.
     pub const fn unfiltered(name: &'static str) -> Self {
-        Self { name, filtered: false }
+        Self { name, filters: Filters::None }
     }
 
     /// Its name on disk.
@@ -144,13 +160,13 @@ impl Database {
         columns: &[Column],
         memory: &MemoryBudget,
     ) -> Result<Self, Error> {
-        let mut options = options(memory, true);
+        let mut options = options(memory, Filters::Files);
         options.set_wal_recovery_mode(recovery);
         // RocksDB demands its own "default" column; it stays empty.
         let named = columns.to_vec();
         let columns = columns.iter().copied().chain([Column::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME)]);
         let columns = columns
-            .map(|column| ColumnFamilyDescriptor::new(column.name, self::options(memory, column.filtered)));
+            .map(|column| ColumnFamilyDescriptor::new(column.name, self::options(memory, column.filters)));
         let db =
             DB::open_cf_descriptors(&options, path, columns).map_err(|error| Error::rocksdb(path, &error))?;
         let stamp = match torn_writes::stamp(path)? {
@@ -170,7 +186,10 @@ impl Database {
     ///
     /// If the disk fails, or what is read does not match its checksum.
     pub fn get(&self, column: Column, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        self.0.db.get_cf(self.0.column(column)?, key).map_err(|error| self.0.error(&error))
+        self.0
+            .db
+            .get_cf_opt(self.0.column(column)?, key, &read_options())
+            .map_err(|error| self.0.error(&error))
     }
 
     /// The same, for one of many that are read once: what it finds takes no memory from what is read again.
@@ -179,9 +198,7 @@ impl Database {
     ///
     /// If the disk fails, or what is read does not match its checksum.
     pub fn get_once(&self, column: Column, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        let mut read = ReadOptions::default();
-        read.fill_cache(false);
-        self.0.db.get_cf_opt(self.0.column(column)?, key, &read).map_err(|error| self.0.error(&error))
+        without_caching(|| self.get(column, key))
     }
 
     /// The first bytes of the value of `key`, at most so many, if there is one: no more of it is copied.
@@ -283,7 +300,7 @@ impl Database {
     /// # Errors
     ///
     /// If there is no such column, or the disk fails.
-    pub async fn erase_column(&self, column: Column) -> Result<(), Error> {
+    pub(crate) async fn erase_column(&self, column: Column, pace: &mut Pace) -> Result<(), Error> {
         const SLICE_BYTES: u64 = 256 << 20;
         const PREFIXES: u64 = 1 << 16;
         let bytes = self.0.db.property_int_value_cf(self.0.column(column)?, "rocksdb.total-sst-files-size");
@@ -297,6 +314,7 @@ impl Database {
                 database.erase_old_versions(column, from.as_deref(), to.as_deref())
             })
             .await?;
+            pace.rest().await;
         }
         Ok(())
     }
@@ -454,15 +472,14 @@ impl Sink for Database {
 
 /// The options of each database and column. What is not set here keeps RocksDB's default: checksums are
 /// written and verified, and paranoid checks are on.
-fn options(memory: &MemoryBudget, filtered: bool) -> Options {
+fn options(memory: &MemoryBudget, filters: Filters) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&memory.cache);
     blocks.set_cache_index_and_filter_blocks(true);
-    if filtered {
+    if filters != Filters::None {
         blocks.set_bloom_filter(10.0, false);
     }
     // Of indexes and filters only the parts that are used are read and kept: whole, they would need all of the cache one day.
-    // There is no filter for what is in memory: it counts as written data, so that files would be written all the time.
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
     // Keys that count up share their beginnings, which an index need not repeat.
@@ -475,6 +492,10 @@ fn options(memory: &MemoryBudget, filtered: bool) -> Options {
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_manager(&memory.buffers);
     options.set_write_buffer_size(8 << 20);
+    if filters == Filters::FilesAndMemtable {
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(0.005);
+    }
     options.set_max_open_files(256);
     // A column that is seldom written would otherwise keep every log file since its last flush.
     options.set_max_total_wal_size(64 << 20);
@@ -487,7 +508,7 @@ fn options(memory: &MemoryBudget, filtered: bool) -> Options {
 }
 
 fn bounded(from: &[u8], to: Option<&[u8]>) -> ReadOptions {
-    let mut read = ReadOptions::default();
+    let mut read = read_options();
     read.set_iterate_lower_bound(from);
     if let Some(to) = to {
         read.set_iterate_upper_bound(to);
@@ -496,7 +517,7 @@ fn bounded(from: &[u8], to: Option<&[u8]>) -> ReadOptions {
 }
 
 fn begins(prefix: &[u8]) -> ReadOptions {
-    let mut read = ReadOptions::default();
+    let mut read = read_options();
     read.set_iterate_range(PrefixRange(prefix));
     read
 }
@@ -552,6 +573,11 @@ mod tests {
             memory.cache.get_usage() - before
         };
         let once = grown(&|key| db.get_once(A, key.to_be_bytes()).unwrap());
+        let scanned = grown(&|key| {
+            let mut entries = without_caching(|| db.prefix(A, &key.to_be_bytes(), Order::Ascending)).unwrap();
+            entries.next().map(|entry| entry.unwrap().1.into_vec())
+        });
+        assert!(scanned < 1 << 20, "{scanned} bytes");
         let again = grown(&|key| db.get(A, key.to_be_bytes()).unwrap());
         assert!(once < 1 << 20 && again > 3 << 20, "{once} and {again} bytes");
     }

@@ -69,8 +69,9 @@ impl Ledger {
                 return Ok(false);
             }
         }
+        let mut pace = self.pace();
         for column in [EXCHANGES, EARLIER, CERTIFICATES] {
-            generation.database.erase_column(column).await?;
+            generation.database.erase_column(column, &mut pace).await?;
         }
         Ok(self.edition() == edition)
     }
@@ -110,16 +111,20 @@ impl Ledger {
 
     /// Takes the certificates that records use out of the unused ones.
     async fn mark(&self, database: &Database) -> Result<(), Error> {
+        let mut pace = self.pace();
         // In this order, since a later round moves a record from the first to the second.
         for column in [EXCHANGES, EARLIER] {
             let mut next = Some(Vec::new());
             while let Some(from) = next.filter(|_| !self.unused().is_empty()) {
                 let (used, after) = database.blocking(move |database| used(database, column, &from)).await?;
-                let mut unused = self.unused();
-                for digest in &used {
-                    unused.remove(digest);
+                {
+                    let mut unused = self.unused();
+                    for digest in &used {
+                        unused.remove(digest);
+                    }
                 }
                 next = after;
+                pace.rest().await;
             }
         }
         Ok(())

@@ -38,7 +38,7 @@ use crate::ledger::{
 };
 
 /// Each exchange as its last round has it.
-pub(super) const EXCHANGES: Column = Column::new("exchanges");
+pub(super) const EXCHANGES: Column = Column::searched_often("exchanges");
 /// Exchanges as earlier rounds had them, by exchange and round.
 pub(super) const EARLIER: Column = Column::new("earlier");
 pub(super) const CERTIFICATES: Column = Column::new("certificates");

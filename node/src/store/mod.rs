@@ -34,6 +34,7 @@
 //! - Block cache and write buffers are bounded, whatever the size of the data ([`MemoryBudget`]).
 
 mod archive;
+mod caching;
 #[cfg(test)]
 mod compatibility;
 mod data_dir;
@@ -56,6 +57,7 @@ mod write_batch;
 mod writer;
 
 pub use archive::Archive;
+pub use caching::without_caching;
 pub use data_dir::{DataDir, DataDirOwner};
 pub use database::{Column, Database, Entries, KeyValue, MemoryBudget, Order, View};
 pub use disk_reserve::{DiskReserve, DiskSpace, WriteMode};

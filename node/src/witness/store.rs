@@ -52,6 +52,7 @@ use super::latest_signatures::{LatestSignatures, NumberedSignature};
 pub use super::records::{CertificateLocation, ChosenBallot, Receipt, SigningState, StoredStatement, name};
 use super::rules::{Log, PriorSignatures};
 use super::tally::{self, CountedVote, LeafSet, Tally};
+use crate::host::background::Pace;
 use crate::keys::{self, KeySource};
 use crate::ledger::{Block, read_time};
 use crate::store::{self, Column, Database, Durability, Handle, Order, WriteOps};
@@ -410,9 +411,9 @@ impl Store {
     }
 
     /// Erases from the files what [`Self::drop_signed`] has dropped.
-    pub async fn erase_dropped(&self) -> Result<(), Error> {
+    pub(crate) async fn erase_dropped(&self, pace: &mut Pace) -> Result<(), Error> {
         for column in Self::SIGNED {
-            self.database.erase_column(column).await?;
+            self.database.erase_column(column, pace).await?;
         }
         Ok(())
     }

@@ -151,3 +151,14 @@ async fn frozen_servers_back_off_and_decide() {
     eventually("a longer election timeout", backed_off).await.unwrap();
     nobody_is_accused(&cluster).await;
 }
+
+#[cfg(target_env = "gnu")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_limits_its_malloc_arenas() {
+    let cluster = Cluster::start(Settings::default()).await.unwrap();
+    let of_process =
+        |file| std::fs::read(format!("/proc/{}/{file}", cluster.process_id(0).unwrap())).unwrap();
+    let environment = of_process("environ");
+    assert!(environment.split(|byte| *byte == 0).any(|variable| variable.starts_with(b"MALLOC_ARENA_MAX=")));
+    assert_eq!(of_process("comm"), b"fairpostd\n");
+}

@@ -17,7 +17,7 @@ use crate::history;
 use crate::host::background;
 use crate::ledger::{Exchanges as _, PreviousEpochState as _};
 use crate::members::error;
-use crate::store::{IdPage, Ledger};
+use crate::store::{IdPage, Ledger, without_caching};
 use crate::witness;
 use crate::witness::records::{InheritedState, UndecidedState};
 use crate::witness::store::Index;
@@ -168,15 +168,15 @@ impl StateExporter {
             let mut next = Some(IdPage::FIRST);
             while let Some(from) = next {
                 let (ledger, witness) = (self.ledger.clone(), self.witness.clone());
-                let read = background::spawn_for(size, move || {
+                let read = move || {
                     let (IdPage { ids, next }, mut lacking) =
                         (witness.exchange_ids(index, &from)?, Vec::new());
                     for id in ids {
                         lacking.extend(ledger.standing(&id)?.is_none().then_some(id));
                     }
                     Ok::<_, Error>(IdPage { ids: lacking, next })
-                });
-                let page = read.await??;
+                };
+                let page = background::spawn_for(size, || without_caching(read)).await??;
                 outside.extend(page.ids);
                 next = page.next;
             }

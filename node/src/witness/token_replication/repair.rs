@@ -26,7 +26,7 @@ use crate::host::ticker;
 use crate::ledger::Exchanges as _;
 use crate::members::Members;
 use crate::messages::TOKENS;
-use crate::store;
+use crate::store::{self, without_caching};
 use crate::witness;
 use crate::witness::collect_shares::Collector;
 
@@ -155,7 +155,8 @@ impl RepairScan {
         while self.next <= settled && self.lacking.len() < KEPT {
             let end = settled.min(self.next + ENTRIES - 1);
             let (inner, witness, next) = (Arc::clone(&self.inner), self.witness.clone(), self.next);
-            let found = spawn_blocking(move || lacking(&inner, &witness, next, end)).await;
+            let found =
+                spawn_blocking(move || without_caching(|| lacking(&inner, &witness, next, end))).await;
             // It is not joined only where the process ends.
             let Ok(found) = found else { return Ok(()) };
             let now = Instant::now();

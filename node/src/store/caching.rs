@@ -1,0 +1,28 @@
+//! Keeps bulk reads out of the block cache.
+
+use std::cell::Cell;
+
+use rocksdb::ReadOptions;
+
+thread_local! {
+    static FILLS_CACHE: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Runs `read` so that nothing it reads from any database enters the block cache. A pass over a whole epoch would
+/// otherwise evict what requests need, and grow the process to the cache's full size.
+pub fn without_caching<T>(read: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            FILLS_CACHE.set(self.0);
+        }
+    }
+    let _restore = Restore(FILLS_CACHE.replace(false));
+    read()
+}
+
+pub(super) fn read_options() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.fill_cache(FILLS_CACHE.get());
+    options
+}
