@@ -2,6 +2,7 @@
 
 import contextlib
 import pathlib
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
@@ -38,17 +39,25 @@ def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
     """Closed and open loops on one kind of host."""
     host, saturating = HOSTS[name]
     say(f"overload: {name}")
-    with on_one_core(binaries, directory / name.replace(" ", "-")) as cluster, host(cluster):
+    disruptions = {"elections": 0.0, "eras": 0.0}
 
-        def load(*options: object) -> Report:
-            return cluster.load(*options, *LOAD, "--seconds", SECONDS, "--warm-up", WARM_UP, prefix=hosts.APART)
+    def load(*options: object) -> Report:
+        # On a shared cluster, a point would pay for the token checks that earlier ones deferred.
+        with (
+            tempfile.TemporaryDirectory(dir=directory) as parent,
+            on_one_core(binaries, pathlib.Path(parent) / "cluster") as cluster,
+            host(cluster),
+        ):
+            term = cluster.highest("fairpost_term")
+            report = cluster.load(*options, *LOAD, "--seconds", SECONDS, "--warm-up", WARM_UP, prefix=hosts.APART)
+            disruptions["elections"] += cluster.highest("fairpost_term") - term
+            disruptions["eras"] += cluster.highest("fairpost_era")
+            return report
 
-        term = cluster.highest("fairpost_term")
-        closed = [load("--clients", saturating * times) for times in CLIENTS]
-        capacity = closed[0]["exchanges_per_second"]
-        opened = [load("--rate", max(round(capacity * times), 1)) for times in RATES]
-        elections, eras = cluster.highest("fairpost_term") - term, cluster.highest("fairpost_era")
-        return {"closed": closed, "open": opened, "elections": elections, "eras": eras}
+    closed = [load("--clients", saturating * times) for times in CLIENTS]
+    capacity = closed[0]["exchanges_per_second"]
+    opened = [load("--rate", max(round(capacity * times), 1)) for times in RATES]
+    return {"closed": closed, "open": opened, **disruptions}
 
 
 def etcd_sweep(members: Etcd) -> Report:

@@ -59,8 +59,8 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
     return f"""## Overload
 
 All four servers share one core, and the load comes from another. *Starved* adds 16 busy loops, which leave the servers
-a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each point is {SECONDS} s long.
-The points of a host follow each other on one cluster, so later ones also pay for token checks that earlier ones deferred.
+a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each point is {SECONDS} s long,
+on a new cluster.
 
 ![Goodput and p99 by offered load](overload.svg)
 

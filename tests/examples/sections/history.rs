@@ -138,15 +138,6 @@ async fn catch_up(cluster: &mut Cluster) -> anyhow::Result<Run> {
 
 /// The rate of new verdicts without a catch-up and during one, as a sentence.
 async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
-    // The first turn warms connections and caches up: right after a change they are cold.
-    let load = async |cluster: &Cluster| {
-        foreground_rate(cluster, LOAD_SECONDS).await?;
-        let mut rates = Vec::new();
-        for _ in 0..TURNS {
-            rates.push(foreground_rate(cluster, LOAD_SECONDS).await?);
-        }
-        anyhow::Ok(median(rates))
-    };
     let settled = async |cluster: &Cluster, epoch| {
         for member in 0..4 {
             if cluster.trust.view().members().get(member).is_some_and(|member| member.name != "n6") {
@@ -161,15 +152,28 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     has_begun.await;
     settled(cluster, 2).await?;
     until(cluster, newcomer, 0, |holding| holding.verdicts > 0).await?;
-    let during = load(cluster).await?;
-    let has_lasted = !is_archived(&until(cluster, newcomer, 0, |holding| holding.verdicts > 0).await?);
+    // Right after a change, connections and caches are cold.
+    foreground_rate(cluster, 1).await?;
+    let mut during = Vec::new();
+    while during.len() < TURNS {
+        let rate = foreground_rate(cluster, LOAD_SECONDS).await?;
+        if is_archived(&until(cluster, newcomer, 0, |holding| holding.verdicts > 0).await?) {
+            break;
+        }
+        during.push(rate);
+    }
+    if during.is_empty() {
+        return Ok("The rate during a catch-up was not measured: the catch-up ended too early.".into());
+    }
     until(cluster, newcomer, 0, is_archived).await?;
-    let without = load(cluster).await?;
-    let caveat =
-        if has_lasted { "" } else { " The catch-up ended before the load did, so this is too high." };
+    let mut without = Vec::new();
+    for _ in 0..during.len() {
+        without.push(foreground_rate(cluster, LOAD_SECONDS).await?);
+    }
+    let (turns, during, without) = (during.len(), median(during), median(without));
     Ok(format!(
         "With {CLIENTS} clients the cluster decides {without:.0} exchanges/s, and {during:.0} while a new member catches \
-         up: {:.2} of its rate. Each is the median of {TURNS} turns of {LOAD_SECONDS} s.{caveat}",
+         up: {:.2} of its rate. Each is the median of turns of {LOAD_SECONDS} s, of which the catch-up outlasted {turns}.",
         during / without
     ))
 }
