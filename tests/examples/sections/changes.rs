@@ -67,7 +67,7 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
         writeln!(
             text,
             "\nWith {large} exchanges the longest wait is {wait:.2} times that with {small}, and the peak memory {memory:.2} \
-             times. The memory includes the cache of the databases, which only the large cluster fills."
+             times."
         )?;
     }
     Ok(text)
