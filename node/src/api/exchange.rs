@@ -137,19 +137,23 @@ impl ExchangeService {
         if let Some(permit) = self.admission.window.try_enter(source) {
             return Ok(Some(permit));
         }
-        let Some(terms) = claimed_terms(request.get_ref()) else { return Ok(None) };
-        let exchange = terms.exchange();
-        if self.is_urgent(method, &terms) || self.has_token(&exchange)? {
-            return Ok(None);
+        match self.queued_unverified(method, request.get_ref()) {
+            Some(exchange) if !self.has_token(&exchange)? => {
+                self.enter(source, method, &exchange, false).await.map(Some)
+            }
+            _ => Ok(None),
         }
-        self.enter(source, method, &exchange, false).await.map(Some)
+    }
+
+    /// The exchange of a request that may be queued or shed before it is verified: well-formed, and not urgent.
+    fn queued_unverified(&self, method: Method, request: &PartyRequest) -> Option<ExchangeId> {
+        claimed_terms(request).filter(|terms| !self.is_urgent(method, terms)).map(|terms| terms.exchange())
     }
 
     /// The rejection that [`Self::enter_early`] would return at once for a new exchange, if any.
     fn shed_at_once(&self, source: Source, method: Method, request: &PartyRequest) -> Option<Status> {
-        let terms = claimed_terms(request)?;
-        let exchange = terms.exchange();
-        if self.is_urgent(method, &terms) || self.contact.stands(&exchange).ok()? {
+        let exchange = self.queued_unverified(method, request)?;
+        if self.contact.stands(&exchange).ok()? {
             return None;
         }
         self.admission.window.shed_if_last(source, (method, &exchange, false))
