@@ -30,6 +30,7 @@ use crate::epochs::next_epoch::SharedEpochState;
 use crate::epochs::sign_next_view::Caller;
 use crate::epochs::{fetch_claims, sign_next_view};
 use crate::history;
+use crate::host::background;
 use crate::host::clock;
 use crate::keys::Passphrase;
 
@@ -162,8 +163,9 @@ impl Epochs for EpochService {
 
     async fn reshare(&self, request: Request<ReshareRequest>) -> Answer<ReshareResponse> {
         let (joining, transcript) = (self.joining(&request)?, request.into_inner().transcript);
-        let said = off(move || joining.reshare(&transcript).map_err(|error| malformed("transcript", &error)));
-        let said = said.await?;
+        // Each step replays the whole transcript, which must not delay the requests of parties.
+        let said = background::spawn_for(0, move || joining.reshare(&transcript));
+        let said = said.await.map_err(error::internal)?.map_err(|error| malformed("transcript", &error))?;
         Ok(Response::new(ReshareResponse { messages: said.messages, lost: said.lost.unwrap_or_default() }))
     }
 

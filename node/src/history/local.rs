@@ -2,6 +2,7 @@
 //! 0.1.0-2.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -91,7 +92,7 @@ impl LocalEpoch {
         let replaced = || Error::Invalid("a snapshot replaced the ledger in the meantime".into());
         let (mut entries, mut size) = (Vec::new(), 0);
         for sequence in from..=until {
-            let tally = self.witness.tally(&self.ledger.block_once(sequence)?.ok_or_else(replaced)?)?;
+            let tally = self.witness.tally(&self.ledger.block(sequence)?.ok_or_else(replaced)?)?;
             let entry = entry_of(&tally);
             let kept = (0..entry.leaves.len())
                 .map(|place| kept_of(&self.ledger, &tally, place)?.ok_or_else(replaced));
@@ -117,8 +118,11 @@ impl LocalEpoch {
 impl Handle {
     /// Copies what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
     pub(super) async fn copy_ledger(&self, local: &Arc<LocalEpoch>) -> Result<(), Error> {
-        let (store, epoch, is_whole) =
-            (self.store_or_create()?, local.view.epoch(), local.has_whole_ledger());
+        let history = self.clone();
+        let store = tokio::task::spawn_blocking(move || history.store_or_create())
+            .await
+            .map_err(io::Error::from)??;
+        let (epoch, is_whole) = (local.view.epoch(), local.has_whole_ledger());
         local.copies.check_all().await?;
         let (last, before) = (local.ledger.last(), store.state(epoch));
         let size = local.ledger.state().log.size();
@@ -129,7 +133,7 @@ impl Handle {
             self.check_room()?;
             let (store, local) = (store.clone(), Arc::clone(local));
             let copied = background::spawn_for(size, move || {
-                let entries = store::without_caching(|| local.read(next, last))?;
+                let entries = local.read(next, last)?;
                 let count = entries.len() as u64;
                 store.put_entries(&local.view, AppendMode::From(&local.name), entries)?;
                 if next + count > last {

@@ -26,8 +26,8 @@ mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use std::{fs, io};
 
@@ -87,7 +87,9 @@ pub struct Handle(Arc<Inner>);
 struct Inner {
     options: Options,
     /// None until there is something to store.
-    store: Mutex<Option<store::History>>,
+    store: OnceLock<store::History>,
+    /// Held while the store is created. Requests read the store meanwhile, and must not wait for the disk.
+    creating: Mutex<()>,
     is_damaged: AtomicBool,
     /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
     archives: Mutex<BTreeMap<PathBuf, Archive>>,
@@ -126,7 +128,8 @@ impl Handle {
         };
         Ok(Self(Arc::new(Inner {
             options,
-            store: Mutex::new(store),
+            store: store.map(OnceLock::from).unwrap_or_default(),
+            creating: Mutex::default(),
             is_damaged: AtomicBool::default(),
             archives: Mutex::default(),
             local: watch::Sender::default(),
@@ -142,15 +145,16 @@ impl Handle {
     }
 
     pub fn store(&self) -> Option<store::History> {
-        self.0.store.lock().clone()
+        self.0.store.get().cloned()
     }
 
     fn store_or_create(&self) -> Result<store::History, store::Error> {
-        let (mut store, Options { data, memory, .. }) = (self.0.store.lock(), &self.0.options);
-        match &*store {
-            Some(store) => Ok(store.clone()),
-            None => Ok(store.insert(store::History::open(data, memory)?).clone()),
+        let _creating = self.0.creating.lock();
+        if let Some(store) = self.store() {
+            return Ok(store);
         }
+        let store = store::History::open(&self.0.options.data, &self.0.options.memory)?;
+        Ok(self.0.store.get_or_init(|| store).clone())
     }
 
     pub fn state(&self, epoch: u32) -> store::EpochState {

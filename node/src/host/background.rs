@@ -1,5 +1,6 @@
 //! Long work that must not slow verdicts down.
 
+use std::cell::Cell;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,17 @@ const NICENESS: i32 = 15;
 
 /// A job of up to so many exchanges takes a few seconds, and at low priority minutes on an overloaded host.
 const SHORT_JOB: u64 = 4096;
+/// Such a job still yields to requests, but gets a quarter of a contended core.
+const SHORT_NICENESS: i32 = 5;
+
+thread_local! {
+    static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether the caller runs in work that [`spawn`] or [`spawn_for`] has started.
+pub(crate) fn is_current_thread() -> bool {
+    IS_BACKGROUND.get()
+}
 
 /// Starts `work` at once on a thread of low priority. A pooled thread could not get its priority back.
 pub(crate) fn spawn<T, F>(work: F) -> impl Future<Output = io::Result<T>> + Send + use<T, F>
@@ -20,7 +32,7 @@ where
     spawn_for(u64::MAX, work)
 }
 
-/// The same for a step of a job of so many exchanges. A short job keeps the normal priority.
+/// The same for a step of a job of so many exchanges. A short job gets a higher priority than a long one.
 pub(crate) fn spawn_for<T, F>(
     exchanges: u64,
     work: F,
@@ -31,9 +43,12 @@ where
 {
     let (done, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("background".into()).spawn(move || {
+        IS_BACKGROUND.set(true);
         // Only on Linux is the priority that of one thread.
-        if cfg!(target_os = "linux") && exchanges > SHORT_JOB {
-            let _ = rustix::process::setpriority_process(None, NICENESS);
+        if cfg!(target_os = "linux") {
+            let niceness = if exchanges > SHORT_JOB { NICENESS } else { SHORT_NICENESS };
+            let own = rustix::process::getpriority_process(None).unwrap_or_default();
+            let _ = rustix::process::setpriority_process(None, niceness.max(own));
         }
         let _ = done.send(work());
     });
@@ -89,6 +104,15 @@ fn rest(step: Duration, verdicts: u64) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn longer_jobs_get_a_lower_priority() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap();
+        let own = niceness();
+        assert_eq!(spawn_for(SHORT_JOB, niceness).await.unwrap(), own.max(SHORT_NICENESS));
+        assert_eq!(spawn(niceness).await.unwrap(), own.max(NICENESS));
+    }
 
     #[test]
     fn background_work_rests_only_beside_verdicts() {

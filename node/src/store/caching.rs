@@ -1,8 +1,10 @@
-//! Keeps bulk reads out of the block cache.
+//! Keeps bulk reads out of the block cache: those of all background threads, and those that ask for it.
 
 use std::cell::Cell;
 
 use rocksdb::ReadOptions;
+
+use crate::host::background;
 
 thread_local! {
     static FILLS_CACHE: Cell<bool> = const { Cell::new(true) };
@@ -23,6 +25,6 @@ pub fn without_caching<T>(read: impl FnOnce() -> T) -> T {
 
 pub(super) fn read_options() -> ReadOptions {
     let mut options = ReadOptions::default();
-    options.fill_cache(FILLS_CACHE.get());
+    options.fill_cache(FILLS_CACHE.get() && !background::is_current_thread());
     options
 }

@@ -212,7 +212,7 @@ impl Database {
         key: impl AsRef<[u8]>,
         most: usize,
     ) -> Result<Option<Vec<u8>>, Error> {
-        let value = self.0.db.get_pinned_cf(self.0.column(column)?, key);
+        let value = self.0.db.get_pinned_cf_opt(self.0.column(column)?, key, &read_options());
         let value = value.map_err(|error| self.0.error(&error))?;
         Ok(value.map(|value| value.iter().take(most).copied().collect()))
     }
@@ -578,6 +578,12 @@ mod tests {
             entries.next().map(|entry| entry.unwrap().1.into_vec())
         });
         assert!(scanned < 1 << 20, "{scanned} bytes");
+        let in_background = grown(&|key| {
+            let db = db.clone();
+            let read = crate::host::background::spawn_for(0, move || db.get(A, key.to_be_bytes()).unwrap());
+            tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(read).unwrap()
+        });
+        assert!(in_background < 1 << 20, "{in_background} bytes");
         let again = grown(&|key| db.get(A, key.to_be_bytes()).unwrap());
         assert!(once < 1 << 20 && again > 3 << 20, "{once} and {again} bytes");
     }

@@ -17,7 +17,7 @@ use crate::history;
 use crate::host::background;
 use crate::ledger::{Exchanges as _, PreviousEpochState as _};
 use crate::members::error;
-use crate::store::{IdPage, Ledger, without_caching};
+use crate::store::{IdPage, Ledger};
 use crate::witness;
 use crate::witness::records::{InheritedState, UndecidedState};
 use crate::witness::store::Index;
@@ -176,7 +176,7 @@ impl StateExporter {
                     }
                     Ok::<_, Error>(IdPage { ids: lacking, next })
                 };
-                let page = background::spawn_for(size, || without_caching(read)).await??;
+                let page = background::spawn_for(size, read).await??;
                 outside.extend(page.ids);
                 next = page.next;
             }
