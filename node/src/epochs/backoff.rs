@@ -10,6 +10,8 @@ use tracing::warn;
 use crate::host::clock;
 
 const SOONEST: Duration = Duration::from_millis(50);
+/// The same while clients are waiting.
+const SOONEST_URGENT: Duration = Duration::from_millis(5);
 const RAREST: Duration = Duration::from_secs(30);
 /// How long to wait before a disk that has failed is tried again.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -28,6 +30,10 @@ impl Backoff {
 
     pub(super) async fn pause(&self) {
         sleep((self.waited() / 10).clamp(SOONEST, RAREST)).await;
+    }
+
+    pub(super) async fn pause_briefly(&self) {
+        sleep((self.waited() / 10).clamp(SOONEST_URGENT, RAREST)).await;
     }
 }
 

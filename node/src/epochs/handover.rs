@@ -242,7 +242,7 @@ impl EpochHandover {
             self.catch_up().await;
             let pauses = Backoff::new();
             while !self.has_last_tokens().unwrap_or(true) {
-                pauses.pause().await;
+                pauses.pause_briefly().await;
             }
         };
         let _ = timeout(DRAIN, Box::pin(drain)).await;
@@ -300,7 +300,7 @@ impl EpochHandover {
             if is_level {
                 return;
             }
-            pauses.pause().await;
+            pauses.pause_briefly().await;
         }
         warn!("no leader confirmed the end of this epoch's log: closing the epoch with the local log");
     }

@@ -10,13 +10,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::v1::{ListExchangeIdsRequest, LogPrefix};
+use fairpost_api::v1::cluster_client::ClusterClient;
+use fairpost_api::v1::{GetNodeRequest, ListExchangeIdsRequest, LogPrefix};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
+use tokio::time::sleep;
 use tonic::Code;
 use tracing::{debug, info};
 
-use super::import::{answered, is_transient};
+use super::import::{answered, client, is_transient};
 use super::{Error, StateImporter, combine};
 use crate::epochs::backoff::{self, Backoff};
 use crate::host::background;
@@ -27,11 +29,16 @@ const AT_ONCE: usize = 8;
 /// No more is inherited while so many verdicts await their quorum certificate, for at most so long each time: every
 /// inherited certificate takes a later round, and an epoch may leave many if it was still making their tokens.
 const BACKLOG: (usize, Duration) = (64, Duration::from_secs(5));
+/// Less than the time after which a server closes an idle connection.
+const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 impl StateImporter {
     /// Returns once the old members are needed no longer.
     pub async fn complete(self: &Arc<Self>) {
-        backoff::until(self.begins).await;
+        tokio::select! {
+            () = backoff::until(self.begins) => {}
+            () = self.keep_connected() => {}
+        }
         let pauses = Backoff::new();
         while self.completion.get().is_none() {
             pauses.pause().await;
@@ -41,6 +48,16 @@ impl StateImporter {
             {
                 debug!(%error, "the import of exchanges from the previous epoch is not complete yet");
             }
+        }
+    }
+
+    /// Opens the connections to the old members ahead of time, so that no request waits for TLS handshakes.
+    async fn keep_connected(&self) {
+        loop {
+            for member in &self.members {
+                let _ = answered(ClusterClient::new(member.clone()).get_node(GetNodeRequest {})).await;
+            }
+            sleep(KEEP_ALIVE).await;
         }
     }
 
@@ -124,7 +141,8 @@ impl StateImporter {
         place: usize,
         request: &mut ListExchangeIdsRequest,
     ) -> Result<Timestamp, Error> {
-        let mut member = self.members.get(place).cloned().ok_or(Error::Invalid("there is no such member"))?;
+        let mut member =
+            self.members.get(place).map(client).ok_or(Error::Invalid("there is no such member"))?;
         loop {
             let page = answered(member.list_exchange_ids(request.clone())).await?;
             self.inherit_all(page.exchanges.as_chunks().0.iter().copied().map(ExchangeId::new).collect())

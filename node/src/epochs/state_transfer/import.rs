@@ -53,7 +53,7 @@ pub struct StateImporter {
     pub(super) before: View,
     pub(super) begins: Timestamp,
     /// By their places in the view before.
-    pub(super) members: Vec<EpochsClient<Channel>>,
+    pub(super) members: Vec<Channel>,
     /// This member's place there, if it had one.
     pub(super) own: Option<usize>,
     pub(super) witness: witness::Handle,
@@ -91,14 +91,15 @@ impl StateImporter {
         else {
             return Ok(None);
         };
-        let client = |member| {
-            Ok(EpochsClient::new(connect(member, credentials)?).max_decoding_message_size(limits::CONSENSUS))
-        };
         Ok(Some(Arc::new(Self {
             trust: Arc::clone(trust),
             before: before.clone(),
             begins,
-            members: before.members().iter().map(client).collect::<Result<_, members::Error>>()?,
+            members: before
+                .members()
+                .iter()
+                .map(|member| connect(member, credentials))
+                .collect::<Result<_, _>>()?,
             own: before.member_by_key(key).map(|(place, _)| place.into()),
             // What can't be read is completed again.
             completion: store.completion().ok().flatten().map(OnceLock::from).unwrap_or_default(),
@@ -161,7 +162,7 @@ impl StateImporter {
     async fn ask(&self, exchange: ExchangeId) -> Result<Answers, Error> {
         let request =
             GetClosingRequest { epoch: self.before.epoch(), exchange: exchange.as_bytes().to_vec() };
-        let asked = self.members.iter().cloned().enumerate().map(|(place, mut member)| {
+        let asked = self.members.iter().map(client).enumerate().map(|(place, mut member)| {
             let request = request.clone();
             async move { (place, answered(member.get_closing(request)).await) }
         });
@@ -326,6 +327,10 @@ impl PreviousEpochState for StateImporter {
             let _ = inheriting.await;
         })
     }
+}
+
+pub(super) fn client(member: &Channel) -> EpochsClient<Channel> {
+    EpochsClient::new(member.clone()).max_decoding_message_size(limits::CONSENSUS)
 }
 
 pub(super) async fn answered<T>(

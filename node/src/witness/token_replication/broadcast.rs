@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::timeout;
 use tracing::debug;
 
+use crate::ledger::{EpochOwnership, HandoverStage};
 use crate::members::Members;
 use crate::messages::{TOKENS, TokenCopy};
 
@@ -14,9 +15,14 @@ use crate::messages::{TOKENS, TokenCopy};
 const GATHER: Duration = Duration::from_millis(400);
 
 /// Hands on what is made, until nobody makes any more.
-pub(super) async fn run(mut made: mpsc::Receiver<TokenCopy>, others: Vec<u16>, members: Arc<dyn Members>) {
+pub(super) async fn run(
+    mut made: mpsc::Receiver<TokenCopy>,
+    others: Vec<u16>,
+    members: Arc<dyn Members>,
+    ownership: &EpochOwnership,
+) {
     while let Some(first) = made.recv().await {
-        sleep(GATHER).await;
+        gather(GATHER, ownership).await;
         let mut copies = vec![first];
         while copies.len() < TOKENS
             && let Ok(more) = made.try_recv()
@@ -32,5 +38,30 @@ pub(super) async fn run(mut made: mpsc::Receiver<TokenCopy>, others: Vec<u16>, m
                 }
             });
         }
+    }
+}
+
+/// Ends early in a handover: the members wait for the last tokens before they freeze, and clients wait for that.
+async fn gather(longest: Duration, ownership: &EpochOwnership) {
+    let _ = timeout(
+        longest,
+        ownership.reached(|stage| matches!(stage, HandoverStage::Stopped | HandoverStage::Frozen)),
+    )
+    .await;
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_handover_sends_tokens_without_delay() {
+        let ownership = EpochOwnership::default();
+        let mut gathering = std::pin::pin!(gather(Duration::from_secs(3600), &ownership));
+        assert!(poll!(gathering.as_mut()).is_pending());
+        ownership.reach(HandoverStage::Stopped);
+        assert!(poll!(gathering).is_ready());
     }
 }

@@ -35,6 +35,7 @@ use tracing::debug;
 
 use super::blame;
 use super::collect_shares::Collector;
+use crate::host::background;
 use crate::host::shutdown::halted;
 use crate::ledger::Exchanges as _;
 use crate::members::Members;
@@ -135,13 +136,12 @@ impl Handle {
 
     /// Checks all that waits, without a rest, and keeps what is right: for whoever is about to read every token.
     pub async fn check_all(&self) -> Result<(), store::Error> {
-        // As many as wait now: others go on coming.
-        for _ in 0..self.0.pending.count().div_ceil(verification::TOGETHER) {
-            let (view, copies) = (Arc::clone(&self.0.view), self.0.pending.next(verification::TOGETHER));
-            // It is not joined only where the process ends.
-            let Ok(checked) = spawn_blocking(move || verification::check(&view, copies)).await else {
-                return Ok(());
-            };
+        let all = self.0.pending.all();
+        for copies in all.chunks(verification::TOGETHER) {
+            let (view, copies) = (Arc::clone(&self.0.view), copies.to_vec());
+            let checked = background::spawn_for(all.len() as u64, move || verification::check(&view, copies));
+            // What stays unchecked here is checked in idle time.
+            let Ok(checked) = checked.await else { return Ok(()) };
             self.0.settle(checked).await?;
         }
         Ok(())
@@ -212,7 +212,7 @@ impl Service {
         let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();
         tokio::select! {
             () = halted(&mut stop) => {}
-            () = broadcast::run(made, others, members) => {}
+            () = broadcast::run(made, others, members, inner.ledger.tenure()) => {}
             () = verification::run(&inner) => {}
             () = survey.run() => {}
         }

@@ -62,6 +62,10 @@ impl PendingTokens {
         all.map(|((_, _, from), copy)| (*from, *copy)).collect()
     }
 
+    pub(super) fn all(&self) -> Vec<ReceivedToken> {
+        self.0.lock().copies.iter().map(|((_, _, from), copy)| (*from, *copy)).collect()
+    }
+
     /// The next ones, by turns. They wait on until they are removed.
     pub(super) fn next(&self, most: usize) -> Vec<ReceivedToken> {
         let waiting = &mut *self.0.lock();
@@ -108,6 +112,7 @@ mod tests {
         }
         assert_eq!(pending.of(&ExchangeId::new([1; 32])), [(0, copy(1, 0)), (2, copy(1, 2))]);
         assert_eq!(pending.next(3), [(0, copy(1, 0)), (2, copy(1, 2)), (0, copy(2, 0))]);
+        assert_eq!(pending.all().len(), 4, "wherever the turn is");
         assert_eq!(pending.next(3), [(0, copy(3, 0))]);
         assert_eq!(pending.next(1), [(0, copy(1, 0))], "they wait on");
         pending.remove(&[(0, copy(1, 0)), (2, copy(1, 2))]);
