@@ -15,6 +15,8 @@ RATES = (0.5, 1, 3, 10, 30)
 CLIENTS = (1, 10, 30)
 # How long the clock runs, after how many seconds of load.
 SECONDS, WARM_UP = 8, 4
+# A verdict takes seconds on a starved host, so a short run would measure only the window's first adjustment.
+STARVED_FACTOR = 3
 LOAD = ("--people", 250, "--connections", 16, "--no-proof")
 
 Host = Callable[[Cluster], AbstractContextManager[None]]
@@ -40,6 +42,8 @@ def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
     host, saturating = HOSTS[name]
     say(f"overload: {name}")
     disruptions = {"elections": 0.0, "eras": 0.0}
+    factor = STARVED_FACTOR if name == "starved" else 1
+    duration = ("--seconds", SECONDS * factor, "--warm-up", WARM_UP * factor)
 
     def load(*options: object) -> Report:
         # On a shared cluster, a point would pay for the token checks that earlier ones deferred.
@@ -49,7 +53,7 @@ def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
             host(cluster),
         ):
             term = cluster.highest("fairpost_term")
-            report = cluster.load(*options, *LOAD, "--seconds", SECONDS, "--warm-up", WARM_UP, prefix=hosts.APART)
+            report = cluster.load(*options, *LOAD, *duration, prefix=hosts.APART)
             disruptions["elections"] += cluster.highest("fairpost_term") - term
             disruptions["eras"] += cluster.highest("fairpost_era")
             return report

@@ -4,7 +4,7 @@ from itertools import takewhile
 
 from bench_report import ETCD, FAIRPOST, Series, document, panel, table
 
-from .overload import RATES, SECONDS
+from .overload import RATES, SECONDS, STARVED_FACTOR
 from .servers import Report
 
 COLOURS = {"quiet": FAIRPOST, "starved": "#1f5fa8", "slow disk": "#9a6700", "etcd, starved": ETCD}
@@ -59,12 +59,12 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
     return f"""## Overload
 
 All four servers share one core, and the load comes from another. *Starved* adds 16 busy loops, which leave the servers
-a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each point is {SECONDS} s long,
-on a new cluster.
+a fifth of their core. *Slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
+cluster and lasts {SECONDS} s, or {SECONDS * STARVED_FACTOR} s on the starved host.
 
 ![Goodput and p99 by offered load](overload.svg)
 
-The plot shows an open loop (`fairpostctl bench --rate`), which retries nothing. Clients in a closed loop honour the retry delay and retry; under overload many wait for longer than a point lasts, so they have no p99. etcd queues what it can't serve.
+The plot shows an open loop (`fairpostctl bench --rate`), which retries nothing. Clients in a closed loop honour the retry delay and retry. The table gives no p99 latency for them, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
 In all of Fairpost's runs together there were {elections:.0f} elections and {eras:.0f} eras.

@@ -147,7 +147,11 @@ pub(super) async fn under_load<T>(
     let (mut longest, is_done) = (0.0_f64, std::cell::Cell::new(false));
     let load = async {
         while !is_done.get() {
-            longest = longest.max(exchange().await?);
+            let waited = exchange().await?;
+            if waited > longest.max(0.05) {
+                eprintln!("{}: a mail took {waited:.3} s", fairpost::now());
+            }
+            longest = longest.max(waited);
             sleep(PAUSE).await;
         }
         anyhow::Ok(())

@@ -148,9 +148,13 @@ async fn foreground(cluster: &mut Cluster) -> anyhow::Result<String> {
     };
     // The load without a catch-up comes last, so that no hand-over of its exchanges competes with the other one.
     settled(cluster, 1).await?;
-    let (newcomer, _, has_begun) = replace(cluster, "n3", "n6").await?;
+    let (newcomer, process, has_begun) = replace(cluster, "n3", "n6").await?;
+    // Otherwise it would catch up before its epoch begins.
+    let signal = |name: &str| ctl(Command::new("kill").arg(name).arg(process.to_string()));
+    signal("-STOP")?;
     has_begun.await;
-    settled(cluster, 2).await?;
+    let others = settled(cluster, 2).await;
+    signal("-CONT").and(others)?;
     until(cluster, newcomer, 0, |holding| holding.verdicts > 0).await?;
     // Right after a change, connections and caches are cold.
     foreground_rate(cluster, 1).await?;
