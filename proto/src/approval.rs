@@ -36,7 +36,7 @@ pub enum Error {
     #[error("approval: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another proposal.
-    #[error("the approval is for proposal {found}, and this one is {expected}")]
+    #[error("the approval is for proposal {found}, but this proposal is {expected}")]
     Other {
         /// The digest of this proposal.
         expected: Digest,
@@ -44,7 +44,7 @@ pub enum Error {
         found: Digest,
     },
     /// An approval is signed by a key that is not one of the proposal's operators.
-    #[error("{found} is none of the proposal's {operators} operators")]
+    #[error("key {found} is not one of the proposal's {operators} operators")]
     NoOperator {
         /// How many there are.
         operators: usize,
@@ -60,7 +60,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few operators agreed.
-    #[error("{found} of the proposal's operators approved it, and it takes {expected} approvals")]
+    #[error("only {found} of the proposal's operators approved it, but {expected} approvals are required")]
     TooFew {
         /// The number that the proposal requires.
         expected: u64,

@@ -41,7 +41,7 @@ pub enum Error {
         found: String,
     },
     /// The block does not end.
-    #[error("the block has no -----END {label}----- line: the file is truncated")]
+    #[error("the PEM block has no -----END {label}----- line: the file is truncated")]
     Unended {
         /// Its label.
         label: &'static str,

@@ -25,7 +25,9 @@ pub enum Error {
     #[error("TLS binding: {0}")]
     Cose(#[from] cose::Error),
     /// It binds another TLS key.
-    #[error("the binding is for TLS key {found}, and the certificate has {expected}")]
+    #[error(
+        "the identity key's signature (binding) is for TLS key {found}, but the certificate has {expected}"
+    )]
     Key {
         /// The certificate's key.
         expected: KeyId,

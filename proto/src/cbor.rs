@@ -17,7 +17,7 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The bytes end within an item.
-    #[error("the bytes end at {at}, where {needed} more are needed")]
+    #[error("the bytes end at {at}, where {needed} more are needed: the CBOR is truncated")]
     Truncated {
         /// Offset of the item's content.
         at: usize,
@@ -25,7 +25,7 @@ pub enum Error {
         needed: u64,
     },
     /// There are bytes behind the last item.
-    #[error("{count} bytes trail behind the end at {at}")]
+    #[error("{count} trailing bytes follow the CBOR item that ends at {at}")]
     Trailing {
         /// Where the item ends.
         at: usize,
@@ -61,7 +61,7 @@ pub enum Error {
         found: i64,
     },
     /// A map has the same key twice.
-    #[error("key {key} stands twice in the map, again at {at}")]
+    #[error("key {key} appears twice in the CBOR map, again at {at}")]
     DuplicateKey {
         /// Offset of the second.
         at: usize,

@@ -60,7 +60,7 @@ pub const MAX_BYTES: usize = view::MAX_BYTES + 32 * 1024;
 #[non_exhaustive]
 pub enum Error {
     /// It is larger than any that is read.
-    #[error("the change has {found} bytes, the limit is {MAX_BYTES}")]
+    #[error("the change file has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -72,7 +72,7 @@ pub enum Error {
     #[error("change: {0}")]
     Proposal(#[from] proposal::Error),
     /// It is of another cluster.
-    #[error("the change is of cluster {found}, and this is {expected}")]
+    #[error("the configuration change is for cluster {found}, but this cluster is {expected}")]
     Cluster {
         /// This cluster.
         expected: ClusterId,
@@ -80,7 +80,7 @@ pub enum Error {
         found: ClusterId,
     },
     /// It gives the cluster another name, which stays as it is.
-    #[error("the change calls the cluster {found:?}, and its name stays {expected:?}")]
+    #[error("the configuration change renames the cluster to {found:?}, but its name must stay {expected:?}")]
     Name {
         /// The cluster's name.
         expected: String,
@@ -88,7 +88,9 @@ pub enum Error {
         found: String,
     },
     /// It replaces a view that this cluster never had.
-    #[error("the change is to end view {found}, which this cluster does not have as its epoch {epoch}")]
+    #[error(
+        "the change replaces the configuration {found}, which is not this cluster's configuration in epoch {epoch}"
+    )]
     View {
         /// The epoch that it would end.
         epoch: u32,
@@ -96,7 +98,9 @@ pub enum Error {
         found: Digest,
     },
     /// The view that it replaces is no longer, or not yet, the newest.
-    #[error("the change leads to epoch {found}, and the next one is {expected}: make a new change")]
+    #[error(
+        "the configuration change leads to epoch {found}, but the next epoch is {expected}: propose a new change"
+    )]
     Epoch {
         /// The next epoch.
         expected: u32,
@@ -105,8 +109,8 @@ pub enum Error {
     },
     /// Too few old members stay.
     #[error(
-        "{found} of the old members stay, and it takes {needed} to pass on the key and the evidence: replace \
-         fewer at a time"
+        "only {found} of the old members stay after the change, but {needed} are required to transfer the key and the \
+         evidence: replace fewer at a time"
     )]
     Staying {
         /// The old quorum.
@@ -115,7 +119,7 @@ pub enum Error {
         found: usize,
     },
     /// It is no longer valid.
-    #[error("the change was valid until {until}, and it is {at}: make a new one")]
+    #[error("the configuration change expired at {until}, and the time is {at}: propose a new one")]
     Late {
         /// Until when it was.
         until: Timestamp,
@@ -124,8 +128,8 @@ pub enum Error {
     },
     /// It would downgrade the cluster to a lower level.
     #[error(
-        "the change is for feature level {found}, but the cluster is at level {least} already, and cannot be \
-             downgraded"
+        "the configuration change is for feature level {found}, but the cluster is at level {least} already, and \
+         cannot be downgraded"
     )]
     Level {
         /// The cluster's level.
@@ -135,7 +139,7 @@ pub enum Error {
     },
     /// This program does not know the level.
     #[error(
-        "the change is for feature level {found}, and this program knows none above {}: upgrade it",
+        "the configuration change is for feature level {found}, but this program supports only up to {}: upgrade it",
         Level::NEWEST
     )]
     Unknown {
@@ -143,7 +147,7 @@ pub enum Error {
         found: u16,
     },
     /// The new shares are of another key.
-    #[error("the new shares are of key {found}, and the cluster's is {expected}")]
+    #[error("the new shares belong to the public key {found}, but the cluster's key is {expected}")]
     Key {
         /// The cluster's key.
         expected: PublicKey,
@@ -157,7 +161,7 @@ pub enum Error {
     #[error("approval of a change: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another change.
-    #[error("the approval is for change {found}, and this one is {expected}")]
+    #[error("the approval is for change {found}, but this configuration change is {expected}")]
     Other {
         /// The digest of this change.
         expected: Digest,
@@ -173,7 +177,9 @@ pub enum Error {
         found: KeyId,
     },
     /// An approval is signed by an unauthorized key.
-    #[error("{found} is none of the {expected} who may approve a change of this cluster")]
+    #[error(
+        "key {found} is not one of the {expected} keys that may approve a configuration change of this cluster"
+    )]
     Stranger {
         /// How many there are.
         expected: usize,
@@ -181,7 +187,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few agreed.
-    #[error("{found} approve the change, and it takes {expected} approvals")]
+    #[error("the configuration change has only {found} approvals, but {expected} are required")]
     TooFew {
         /// The number that the view requires.
         expected: usize,

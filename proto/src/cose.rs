@@ -55,7 +55,7 @@ pub enum Error {
     #[error("malformed: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its `typ` says that it is something else.
-    #[error("this is of type {found:?}, expected {expected:?}")]
+    #[error("the signed object is of type {found:?}, expected {expected:?}")]
     Typ {
         /// The expected `typ`.
         expected: &'static str,

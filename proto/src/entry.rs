@@ -26,7 +26,7 @@ pub const MAX_COMMANDS: usize = 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that a leader makes.
-    #[error("the entry has {found} bytes, the limit is {MAX_BYTES}")]
+    #[error("the entry of the Raft log has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -38,7 +38,7 @@ pub enum Error {
     #[error("entry head: {0}")]
     Head(#[from] cose::Error),
     /// Its batch is not the one that was signed.
-    #[error("the batch has digest {found}, but the head was signed for {expected}")]
+    #[error("the batch of commands has digest {found}, but the log entry's header was signed for {expected}")]
     Batch {
         /// The digest in the head.
         expected: Digest,

@@ -48,13 +48,13 @@ pub enum Error {
         found: EpochStart,
     },
     /// The signer was not a member of the previous epoch.
-    #[error("key {found} has signed, and no member of the epoch before has it")]
+    #[error("key {found} has signed the start of the epoch, but belongs to no member of the previous epoch")]
     NoMember {
         /// The key.
         found: KeyId,
     },
     /// Too few members have signed it.
-    #[error("{found} members say when the epoch begins, and {expected} are required")]
+    #[error("only {found} members have signed the start time of the new epoch, but {expected} are required")]
     TooFew {
         /// As many as make a verdict.
         expected: usize,
@@ -62,14 +62,14 @@ pub enum Error {
         found: usize,
     },
     /// It is the cluster's first epoch, which has no beginning.
-    #[error("the cluster is in its first epoch")]
+    #[error("the cluster is in its first epoch: it has never been reconfigured")]
     First,
     /// What the operators have approved does not say it.
     #[error(transparent)]
     Change(#[from] Box<change::Error>),
     /// The operators have approved another change, or one after which the members before it say when the next epoch
     /// begins.
-    #[error("the approved change does not say when this epoch begins")]
+    #[error("the approved configuration change does not set the start time of this epoch")]
     NoLoss,
 }
 

@@ -45,13 +45,15 @@ pub enum Error {
         found: EraId,
     },
     /// The signer is not a member.
-    #[error("key {found} has signed, but belongs to no member")]
+    #[error("key {found} has signed the log reset (era), but belongs to no member")]
     NoMember {
         /// The key.
         found: KeyId,
     },
     /// It is another member's turn.
-    #[error("member {found} starts the log reset to era {era}, but it is the turn of member {expected}")]
+    #[error(
+        "member {found} starts the Raft log reset number {era} (era), but it is the turn of member {expected}"
+    )]
     Turn {
         /// The era.
         era: u32,
@@ -61,7 +63,9 @@ pub enum Error {
         found: u16,
     },
     /// Too few call for it.
-    #[error("{found} members call for this era, and it takes {expected} to reset the log")]
+    #[error(
+        "only {found} members voted to reset the Raft log (start a new era), but {expected} are required"
+    )]
     TooFew {
         /// As many as make a verdict.
         expected: usize,
@@ -69,7 +73,10 @@ pub enum Error {
         found: usize,
     },
     /// The calls are not in order, or one member's is there twice.
-    #[error("the calls are not sorted: that of member {found} does not come after that of member {last}")]
+    #[error(
+        "the members' calls for a log reset are not sorted: that of member {found} does not come after that of member \
+         {last}"
+    )]
     Order {
         /// The one before.
         last: u16,
@@ -77,7 +84,9 @@ pub enum Error {
         found: u16,
     },
     /// The start lies behind what another call shows, or the call that it names is not there.
-    #[error("the log reset (era) begins at entry {found}, but a member has come as far as entry {expected}")]
+    #[error(
+        "the Raft log reset (era) begins at entry {found}, but a member has already reached entry {expected}"
+    )]
     Behind {
         /// The furthest.
         expected: u64,

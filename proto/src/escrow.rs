@@ -50,16 +50,20 @@ pub enum Error {
     #[error("the cluster has no operators")]
     NoOperators,
     /// The key that requests a part is not an operator's.
-    #[error("key {0} is no operator's in this epoch")]
+    #[error("key {0} does not belong to an operator in this epoch")]
     NoOperator(KeyId),
     /// The sealed data does not decrypt.
-    #[error("the escrowed share does not open: it is damaged, or from another view")]
+    #[error(
+        "the escrowed key share cannot be decrypted: it is damaged, or from another cluster configuration"
+    )]
     Damaged,
     /// A part does not belong to this escrow.
-    #[error("key part {0} is of another escrow copy, or damaged")]
+    #[error("operator key part {0} is damaged, or belongs to another backup (escrow) of a key share")]
     WrongPart(usize),
     /// There are too few parts.
-    #[error("this requires the key parts of {needed} operators, and there are those of {found}")]
+    #[error(
+        "decrypting the escrowed key share requires the key parts of {needed} operators, but only {found} were given"
+    )]
     TooFew {
         /// How many operators must agree.
         needed: usize,

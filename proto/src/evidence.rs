@@ -54,7 +54,7 @@ pub enum Error {
         source: chain::Error,
     },
     /// It is signed by another key than the terms name.
-    #[error("{what}: signed by key {found}, but the terms name key {expected}")]
+    #[error("{what}: signed by key {found}, but the terms of the mail name key {expected}")]
     ForeignKey {
         /// Which evidence.
         what: Kind,
@@ -64,7 +64,7 @@ pub enum Error {
         found: KeyId,
     },
     /// It is about another exchange.
-    #[error("{what}: it is for exchange {found}, not for {expected}")]
+    #[error("{what}: it was signed for exchange {found}, not for {expected}")]
     ForeignExchange {
         /// Which evidence.
         what: Kind,
@@ -74,7 +74,9 @@ pub enum Error {
         found: ExchangeId,
     },
     /// It is about another NRO of the same exchange.
-    #[error("{what}: it answers the NRO {found}, not this one, {expected}")]
+    #[error(
+        "{what}: it refers to the sender's signed statement (NRO) {found}, but this mail's is {expected}"
+    )]
     ForeignNro {
         /// Which evidence.
         what: Kind,
@@ -84,7 +86,7 @@ pub enum Error {
         found: Digest,
     },
     /// The terms name another cluster.
-    #[error("the terms are for cluster {found}, and this is {expected}")]
+    #[error("the terms of the mail are for cluster {found}, but this cluster is {expected}")]
     ForeignCluster {
         /// This cluster.
         expected: ClusterId,
@@ -92,7 +94,7 @@ pub enum Error {
         found: ClusterId,
     },
     /// The exchange would last shorter or longer than the view allows.
-    #[error("the exchange would last {found}, and the cluster allows {least} to {most}")]
+    #[error("the exchange would last {found} until its deadline, but the cluster allows {least} to {most}")]
     Lifetime {
         /// The shortest lifetime.
         least: Span,
@@ -102,7 +104,10 @@ pub enum Error {
         found: Span,
     },
     /// The terms' creation time is in the future.
-    #[error("the terms were created at {created}, but it is only {at} (and clocks may differ by {skew})")]
+    #[error(
+        "the terms of the mail are dated {created}, which is in the future: the time is {at}, and the allowed clock \
+         skew is {skew}"
+    )]
     CreatedLater {
         /// `created` in the terms.
         created: Timestamp,
@@ -112,7 +117,7 @@ pub enum Error {
         skew: Span,
     },
     /// The sender's certificate expires before the exchange does.
-    #[error("the sender's certificate ends at {not_after}, before the terms expire at {expires}")]
+    #[error("the sender's certificate expires at {not_after}, before the mail's deadline, {expires}")]
     CertificateTooShort {
         /// When the certificate expires.
         not_after: Timestamp,
@@ -120,7 +125,7 @@ pub enum Error {
         expires: Timestamp,
     },
     /// The command has evidence and needs none, or the reverse.
-    #[error("a command of kind {what} comes {found} evidence")]
+    #[error("a request to record the {what} of a mail is invalid {found} signed evidence")]
     Presence {
         /// The command's kind.
         what: Kind,

@@ -73,7 +73,10 @@ pub enum Error {
     #[error("the lock's U: {0}")]
     U(#[from] threshold::Error),
     /// Opened with this token, U does not equal rP: the lock is garbage, or was locked to another message.
-    #[error("the lock does not open: U is {found}, but its decrypted content gives {expected}")]
+    #[error(
+        "the lock (encrypted mail key) does not decrypt: its curve point U is {found}, but the decrypted content gives \
+         {expected}"
+    )]
     WrongU {
         /// rP as computed from what was inside, in hexadecimal; "no point" if there is no such r.
         expected: String,

@@ -45,7 +45,7 @@ pub const MAX_PATH: usize = 63;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The tree is larger than any that is allowed.
-    #[error("a tree of {found} leaves is too large, at most {most} are allowed")]
+    #[error("a Merkle tree of {found} leaves is too large, at most {most} are allowed")]
     TooLarge {
         /// How many leaves there may be.
         most: u64,
@@ -53,7 +53,7 @@ pub enum Error {
         found: u64,
     },
     /// There is no such leaf.
-    #[error("there is no leaf {index} in a tree of {size} leaves")]
+    #[error("there is no leaf {index} in a Merkle tree of {size} leaves")]
     IndexBeyondSize {
         /// The leaf's index, counted from 0.
         index: u64,
@@ -61,7 +61,7 @@ pub enum Error {
         size: u64,
     },
     /// The newer tree is the smaller one.
-    #[error("a tree of {new} leaves can't have grown out of one of {old}")]
+    #[error("a Merkle tree of {new} leaves can't be an extension of one with {old}")]
     Shrunk {
         /// Size of the older tree.
         old: u64,
@@ -69,13 +69,13 @@ pub enum Error {
         new: u64,
     },
     /// The older tree is empty: every tree is consistent with it, so a proof would say nothing.
-    #[error("nothing is to be proved between an empty tree and one of {new} leaves")]
+    #[error("there is no Merkle consistency proof between an empty tree and one of {new} leaves")]
     FromEmpty {
         /// Size of the newer tree.
         new: u64,
     },
     /// The path does not have the length that the sizes ask for.
-    #[error("the path has {found} hashes, and the proof needs {expected}")]
+    #[error("the Merkle proof has {found} hashes, expected {expected}")]
     PathLength {
         /// The length that follows from the sizes.
         expected: usize,
@@ -83,7 +83,7 @@ pub enum Error {
         found: usize,
     },
     /// The path does not lead to this root: of the tree, or of the newer of two.
-    #[error("the path leads to root {found}, not to {expected}")]
+    #[error("the Merkle proof yields the root {found}, expected {expected}")]
     Root {
         /// The root that the verifier holds.
         expected: Digest,
@@ -91,7 +91,7 @@ pub enum Error {
         found: Digest,
     },
     /// The path does not lead to the root of the older tree.
-    #[error("the path leads to old root {found}, not to {expected}")]
+    #[error("the Merkle consistency proof yields {found} as the older tree's root, expected {expected}")]
     OldRoot {
         /// The old root that the verifier holds.
         expected: Digest,
@@ -99,7 +99,9 @@ pub enum Error {
         found: Digest,
     },
     /// A frontier has one hash for each perfect subtree, that is for each bit set in the size.
-    #[error("the frontier of a tree of {size} leaves has {expected} hashes, not {found}")]
+    #[error(
+        "the frontier (subtree roots) of a Merkle tree of {size} leaves must have {expected} hashes, not {found}"
+    )]
     FrontierLength {
         /// The tree's size.
         size: u64,
@@ -109,7 +111,7 @@ pub enum Error {
         found: usize,
     },
     /// The log does not have a node that it should have stored.
-    #[error("the log's node at level {level}, index {index}, is missing")]
+    #[error("the log's Merkle tree node at level {level}, index {index}, is missing")]
     Missing {
         /// Its level; leaves have level 0.
         level: u8,

@@ -46,25 +46,25 @@ pub enum Error {
         found: usize,
     },
     /// It is not the canonical CBOR that the format requires.
-    #[error("misconduct: {0}")]
+    #[error("proof of misconduct: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its genesis and views don't form a valid chain.
-    #[error("misconduct: {0}")]
+    #[error("proof of misconduct: {0}")]
     Trust(#[from] trust::Error),
     /// One of its statements is malformed, or its signature does not verify.
-    #[error("misconduct: {0}")]
+    #[error("proof of misconduct: {0}")]
     Statement(#[from] cose::Error),
     /// A token is malformed, or not the cluster's.
-    #[error("misconduct: the token: {0}")]
+    #[error("proof of misconduct: the token: {0}")]
     Token(#[from] threshold::Error),
     /// A vote's ballot does not include the leaf.
-    #[error("misconduct: the vote is not for this leaf: {0}")]
+    #[error("proof of misconduct: the vote does not cover this verdict record: {0}")]
     Ballot(#[from] merkle::Error),
     /// The statements are not in ascending order of their bytes.
-    #[error("misconduct: the second statement does not come after the first")]
+    #[error("proof of misconduct: the two signed messages are not in canonical order")]
     Order,
     /// It is about another cluster than the trusted one.
-    #[error("misconduct: it is about cluster {found}, and you trust {expected}")]
+    #[error("proof of misconduct: it is about cluster {found}, but the trust file is for {expected}")]
     Cluster {
         /// The trusted cluster.
         expected: ClusterId,
@@ -72,7 +72,9 @@ pub enum Error {
         found: ClusterId,
     },
     /// A statement was made in a view that the file does not verify.
-    #[error("misconduct: a statement is of epoch {found}, and the file knows views up to epoch {newest}")]
+    #[error(
+        "proof of misconduct: a signed message is from epoch {found}, but the file only covers epochs up to {newest}"
+    )]
     Epoch {
         /// The newest view's epoch.
         newest: u32,
@@ -80,7 +82,7 @@ pub enum Error {
         found: u32,
     },
     /// A statement is by nobody in the view.
-    #[error("misconduct: a statement is by {found}, who is no member in epoch {epoch}")]
+    #[error("proof of misconduct: a message is signed by {found}, which is not a member in epoch {epoch}")]
     NoMember {
         /// The view's epoch.
         epoch: u32,
@@ -88,7 +90,7 @@ pub enum Error {
         found: KeyId,
     },
     /// The statements are by two members: that convicts neither.
-    #[error("misconduct: one statement is by {first}, the other by {second}")]
+    #[error("proof of misconduct: the two messages have different signers, {first} and {second}")]
     Signers {
         /// Who signed the first.
         first: KeyId,
@@ -96,7 +98,9 @@ pub enum Error {
         second: KeyId,
     },
     /// The statements are about different things, so both may be true.
-    #[error("misconduct: one statement is about {first}, the other about {second}")]
+    #[error(
+        "proof of misconduct: the two messages do not conflict: one is about {first}, the other about {second}"
+    )]
     Subjects {
         /// What the first is about.
         first: String,
@@ -104,7 +108,7 @@ pub enum Error {
         second: String,
     },
     /// The statements say the same.
-    #[error("misconduct: both statements are for {0}")]
+    #[error("proof of misconduct: the two messages do not conflict: both are for {0}")]
     Alike(String),
 }
 

@@ -48,16 +48,16 @@ pub enum Error {
         found: usize,
     },
     /// It is not the canonical CBOR that the format requires.
-    #[error("posting: {0}")]
+    #[error("proof of posting: {0}")]
     Cbor(#[from] cbor::Error),
     /// Its genesis and views don't form a valid chain.
-    #[error("posting: {0}")]
+    #[error("proof of posting: {0}")]
     Trust(#[from] trust::Error),
     /// A posting is malformed, or its signature does not verify.
-    #[error("posting: {0}")]
+    #[error("proof of posting: {0}")]
     Cose(#[from] cose::Error),
     /// It is about another cluster than the trusted one.
-    #[error("posting: it is of cluster {found}, and you trust {expected}")]
+    #[error("proof of posting: it is from cluster {found}, but the trust file is for {expected}")]
     Cluster {
         /// The trusted cluster.
         expected: ClusterId,
@@ -65,7 +65,7 @@ pub enum Error {
         found: ClusterId,
     },
     /// A posting was signed in another view than the others, or in none that the file has.
-    #[error("posting: a server signed in epoch {found}, expected {expected}")]
+    #[error("proof of posting: a server signed in epoch {found}, expected {expected}")]
     Epoch {
         /// The first posting's, or the newest in the file.
         expected: u32,
@@ -73,10 +73,13 @@ pub enum Error {
         found: u32,
     },
     /// A posting is by nobody in the view.
-    #[error("posting: {0} signed, who is no member")]
+    #[error("proof of posting: the signer {0} is not a member of the cluster")]
     NoMember(KeyId),
     /// A posting is of another mail.
-    #[error("posting: a server was shown the NRO {found}, and this is {expected}")]
+    #[error(
+        "proof of posting: a server confirmed the sender's signed statement (NRO) {found}, but this mail's is \
+         {expected}"
+    )]
     Other {
         /// The NRO's digest.
         expected: Digest,
@@ -84,7 +87,7 @@ pub enum Error {
         found: Digest,
     },
     /// The postings are not in strictly ascending order of their signers, so there may be duplicates.
-    #[error("posting: the signers are not sorted: {found} does not come after {before}")]
+    #[error("proof of posting: the signers are not sorted: {found} does not come after {before}")]
     Order {
         /// The signer before.
         before: KeyId,
@@ -92,7 +95,7 @@ pub enum Error {
         found: KeyId,
     },
     /// There are too few.
-    #[error("posting: {found} servers signed, and it takes {needed} for a quorum")]
+    #[error("proof of posting: only {found} servers signed, but the quorum is {needed}")]
     TooFew {
         /// The quorum.
         needed: usize,
@@ -100,10 +103,10 @@ pub enum Error {
         found: usize,
     },
     /// The NRO is invalid.
-    #[error("posting: {0}")]
+    #[error("proof of posting: {0}")]
     Nro(#[from] evidence::Error),
     /// The mail at hand is another one, or none.
-    #[error("posting: {0}")]
+    #[error("proof of posting: {0}")]
     Mail(verify::Error),
 }
 

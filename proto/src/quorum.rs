@@ -10,13 +10,13 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// There are no servers, or more than the formats allow.
-    #[error("a cluster has 1 to {max} servers, not {n}", max = Quorum::MAX_SERVERS)]
+    #[error("a cluster must have 1 to {max} servers, not {n}", max = Quorum::MAX_SERVERS)]
     Servers {
         /// The number asked for.
         n: usize,
     },
     /// There are too few servers to tolerate this many compromised ones.
-    #[error("{n} servers can't stand {f} compromised ones: that takes at least {needed}")]
+    #[error("{n} servers can't tolerate {f} compromised ones: that requires at least {needed}")]
     Faults {
         /// How many servers.
         n: usize,

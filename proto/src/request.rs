@@ -35,7 +35,7 @@ pub enum Error {
     #[error("request: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster.
-    #[error("the request is for cluster {found}, and this is {expected}")]
+    #[error("the request is for cluster {found}, but this cluster is {expected}")]
     Cluster {
         /// This cluster.
         expected: ClusterId,
@@ -43,7 +43,7 @@ pub enum Error {
         found: ClusterId,
     },
     /// It is signed for a different method than the call that carried it.
-    #[error("the request is to {found}, but came with a call to {expected}")]
+    #[error("the request is signed for the method {found}, but was sent to the method {expected}")]
     Method {
         /// The call.
         expected: Method,
@@ -51,7 +51,9 @@ pub enum Error {
         found: Method,
     },
     /// It is about another exchange than the NRO that came with it.
-    #[error("the request is about exchange {found}, but the NRO with it makes {expected}")]
+    #[error(
+        "the request is about exchange {found}, but the sender's signed statement (NRO) in it is for {expected}"
+    )]
     Exchange {
         /// The NRO's exchange.
         expected: ExchangeId,
@@ -59,7 +61,7 @@ pub enum Error {
         found: ExchangeId,
     },
     /// The data that accompanies it is not what was signed.
-    #[error("what came with the request has digest {found}, but the request was signed for {expected}")]
+    #[error("the request's body has digest {found}, but the request was signed for {expected}")]
     Body {
         /// The digest in the request.
         expected: Digest,
@@ -68,7 +70,7 @@ pub enum Error {
     },
     /// Its time is too far from the server's clock.
     #[error(
-        "the request was signed at {signed}, and the server's time is {server}: they may differ by {WINDOW}"
+        "the request was signed at {signed}, but the server's time is {server}: they may differ by at most {WINDOW}"
     )]
     Time {
         /// The request's time.
@@ -77,7 +79,7 @@ pub enum Error {
         server: Timestamp,
     },
     /// Its signer is not authorized for this method.
-    #[error("{method} is for the {party}, and key {found} is not theirs")]
+    #[error("only the mail's {party} may call {method}, and key {found} is not theirs")]
     Stranger {
         /// What was asked.
         method: Method,

@@ -64,7 +64,8 @@ pub enum Error {
     },
     /// An approval is signed by an unauthorized key.
     #[error(
-        "{found} is neither the CA that issued the certificate nor one of the {expected} who may revoke it"
+        "key {found} belongs neither to the CA that issued the certificate nor to one of the {expected} signers who \
+         may revoke it"
     )]
     Stranger {
         /// How many others there are.
@@ -74,7 +75,8 @@ pub enum Error {
     },
     /// Too few agreed.
     #[error(
-        "{found} approve the revocation, and {expected} are required, or the CA that issued the certificate"
+        "the revocation has only {found} approvals: it requires {expected}, or that of the CA that issued the \
+         certificate"
     )]
     TooFew {
         /// The number that the view requires.

@@ -69,13 +69,14 @@ impl Payload for Statement {
             let leaf = certificate.leaf();
             if leaf.exchange != exchange {
                 return Err(cose::Error::Payload(format!(
-                    "the certificate is for exchange {}, and the statement for {exchange}",
+                    "the quorum certificate is for exchange {}, but the round-change statement is for {exchange}",
                     leaf.exchange
                 )));
             }
             if leaf.round >= round && certificate.epoch() >= Some(epoch) {
                 return Err(cose::Error::Payload(format!(
-                    "the certificate is of round {}, expected one below the statement's {round}",
+                    "the quorum certificate is from voting round {}, but must be from before round {round}, which the \
+                     statement opens",
                     leaf.round
                 )));
             }

@@ -26,7 +26,7 @@ pub enum Error {
     #[error("suspicion: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster.
-    #[error("the suspicion is for cluster {found}, expected {expected}")]
+    #[error("the complaint about the leader is for cluster {found}, expected {expected}")]
     Cluster {
         /// This cluster.
         expected: ClusterId,
@@ -34,7 +34,7 @@ pub enum Error {
         found: ClusterId,
     },
     /// It is for another view.
-    #[error("the suspicion is for epoch {found}, expected {expected}")]
+    #[error("the complaint about the leader is for epoch {found}, expected {expected}")]
     Epoch {
         /// The view's.
         expected: u32,

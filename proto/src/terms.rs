@@ -25,7 +25,9 @@ pub enum Error {
     #[error("{0}")]
     Address(#[from] AddressError),
     /// The deadline does not lie after the creation.
-    #[error("the terms expire at {expires}, which is not after their creation at {created}")]
+    #[error(
+        "the terms of the mail set the deadline {expires}, which is not after their creation at {created}"
+    )]
     Lifetime {
         /// When they were made.
         created: Timestamp,
@@ -33,14 +35,14 @@ pub enum Error {
         expires: Timestamp,
     },
     /// CMP2 names the key that the recipient will sign with; these terms don't.
-    #[error("CMP2 needs the recipient's key id, and the terms have none")]
+    #[error("protocol CMP2 needs the recipient's key id, but the terms of the mail have none")]
     RecipientKey,
 }
 
 /// What is wrong with an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{found:?} is no address: expected local@domain in ASCII, 3 to 254 characters, the domain in lower case"
+    "{found:?} is not a valid address: expected local@domain in ASCII, 3 to 254 characters, the domain in lower case"
 )]
 pub struct AddressError {
     /// What was given.

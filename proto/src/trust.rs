@@ -47,7 +47,7 @@ pub enum Error {
         source: threshold::Error,
     },
     /// A view does not have the epoch of its place.
-    #[error("a view of epoch {found} stands where epoch {expected} belongs")]
+    #[error("the trust file has the configuration of epoch {found} where that of epoch {expected} should be")]
     Epoch {
         /// The epoch of its place.
         expected: u64,
@@ -55,7 +55,10 @@ pub enum Error {
         found: u32,
     },
     /// A view names another predecessor.
-    #[error("the view of epoch {epoch} follows {found:?}, but the view before it is {expected}")]
+    #[error(
+        "the cluster configuration of epoch {epoch} names {found:?} as its predecessor, but the previous one is \
+         {expected}"
+    )]
     Predecessor {
         /// Its epoch.
         epoch: u64,
@@ -65,7 +68,10 @@ pub enum Error {
         found: Option<Digest>,
     },
     /// A view has another public key than the genesis.
-    #[error("the view of epoch {epoch} has public key {found:?}, but the genesis has {expected:?}")]
+    #[error(
+        "the cluster configuration of epoch {epoch} has public key {found:?}, but the first configuration has \
+         {expected:?}"
+    )]
     PublicKey {
         /// Its epoch.
         epoch: u64,

@@ -53,7 +53,7 @@ pub enum Error {
         found: KeyId,
     },
     /// An approval is signed by an unauthorized key.
-    #[error("{found} is none of the {expected} who may approve an upgrade of this cluster")]
+    #[error("key {found} is not one of the {expected} keys that may approve an upgrade of this cluster")]
     Stranger {
         /// How many there are.
         expected: usize,
@@ -61,7 +61,7 @@ pub enum Error {
         found: KeyId,
     },
     /// Too few agreed.
-    #[error("{found} approve the upgrade, and it takes {expected} approvals")]
+    #[error("the upgrade has only {found} approvals, but {expected} are required")]
     TooFew {
         /// The number that the view requires.
         expected: usize,
@@ -70,7 +70,7 @@ pub enum Error {
     },
     /// This program does not know the level.
     #[error(
-        "the upgrade is to level {found}, and this program knows none above {}: install a newer version",
+        "the upgrade is to feature level {found}, but this program supports only up to {}: install a newer version",
         Level::NEWEST
     )]
     Unknown {

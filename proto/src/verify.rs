@@ -46,7 +46,7 @@ pub type ContentCheck = Opening;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Step 1: the proof is of another cluster.
-    #[error("trust: the proof is of cluster {found}, and you trust {expected}")]
+    #[error("trust: the proof is from cluster {found}, but the trust file is for {expected}")]
     Cluster {
         /// The trusted cluster.
         expected: ClusterId,
@@ -54,7 +54,9 @@ pub enum Error {
         found: ClusterId,
     },
     /// Step 1: the votes are of a view that the proof does not verify.
-    #[error("trust: the votes are of epoch {found}, and the proof knows views up to epoch {newest}")]
+    #[error(
+        "trust: the votes are from epoch {found}, but the proof has cluster configurations only up to epoch {newest}"
+    )]
     Epoch {
         /// The newest view's epoch.
         newest: u32,
@@ -68,7 +70,9 @@ pub enum Error {
     #[error("evidence: {0}")]
     Evidence(evidence::Error),
     /// Step 4: the leaf is about another exchange.
-    #[error("certificate: the leaf is for exchange {found}, and the NRO makes {expected}")]
+    #[error(
+        "certificate: the quorum voted on exchange {found}, but the sender's signed statement (NRO) is for {expected}"
+    )]
     LeafExchange {
         /// The NRO's exchange.
         expected: ExchangeId,
@@ -76,7 +80,9 @@ pub enum Error {
         found: ExchangeId,
     },
     /// Step 4: the leaf names another NRO.
-    #[error("certificate: the leaf names NRO {found}, and the proof has {expected}")]
+    #[error(
+        "certificate: the quorum voted on the sender's statement (NRO) {found}, but the proof contains {expected}"
+    )]
     LeafNro {
         /// Digest of the proof's NRO.
         expected: Digest,
@@ -84,7 +90,7 @@ pub enum Error {
         found: Digest,
     },
     /// Step 4: the leaf names other evidence.
-    #[error("certificate: the leaf names evidence {found:?}, and the proof has {expected:?}")]
+    #[error("certificate: the quorum voted on the evidence {found:?}, but the proof contains {expected:?}")]
     LeafEvidence {
         /// Digest of the proof's evidence.
         expected: Option<Digest>,
@@ -92,7 +98,9 @@ pub enum Error {
         found: Option<Digest>,
     },
     /// Step 4: a receipt that was recorded at or after the deadline.
-    #[error("certificate: Released is recorded for {time}, which is not before the deadline {expires}")]
+    #[error(
+        "certificate: the verdict Released (delivered) is dated {time}, which is not before the deadline {expires}"
+    )]
     Late {
         /// The leaf's time.
         time: Timestamp,
@@ -100,7 +108,9 @@ pub enum Error {
         expires: Timestamp,
     },
     /// Step 4: an expiry that was recorded before deadline and grace had passed.
-    #[error("certificate: Expired is recorded for {time}, before deadline and grace passed at {due}")]
+    #[error(
+        "certificate: the verdict Expired is dated {time}, before the deadline's grace period ended at {due}"
+    )]
     Early {
         /// The leaf's time.
         time: Timestamp,
@@ -121,7 +131,7 @@ pub enum Error {
         source: threshold::Error,
     },
     /// Step 6: the mail at hand is not the one that the NRO is about.
-    #[error("opening: the sealed mail has digest {found}, and the NRO is about {expected}")]
+    #[error("opening: the sealed mail has digest {found}, but the sender signed {expected}")]
     OtherMail {
         /// The digest in the NRO.
         expected: Digest,
@@ -129,10 +139,12 @@ pub enum Error {
         found: Digest,
     },
     /// Step 6: fraud is claimed of a mail that was not released, so that nobody can have opened it.
-    #[error("opening: the verdict is {0}, and only a Released mail can be opened")]
+    #[error("opening: the verdict is {0}, and only a Released mail can be decrypted")]
     NotReleased(Verdict),
     /// Step 6: the disclosed lock is missing, or not the one in the mail.
-    #[error("opening: the proof discloses the lock {found:?}, and the mail's is {expected}")]
+    #[error(
+        "opening: the proof discloses the encrypted mail key (lock) {found:?}, but the mail's is {expected}"
+    )]
     Disclosure {
         /// Digest of the lock in the mail.
         expected: Digest,
@@ -143,17 +155,20 @@ pub enum Error {
     #[error("opening: {0}")]
     Sealed(#[from] sealed::Error),
     /// Step 6: the mail does not open to what the sender signed. Against the sender, that is a proof of fraud.
-    #[error("opening: {0}; the sender locked something other than what it signed")]
+    #[error("opening: {0}; the sender encrypted something other than what it signed")]
     Garbage(MalformedContent),
     /// Step 6: fraud is claimed, and the mail opens to what the sender signed.
-    #[error("opening: fraud is claimed, but the mail opens to content {found}, as the terms say")]
+    #[error(
+        "opening: the proof accuses the sender of fraud, but the mail decrypts to the content that it signed, {found}"
+    )]
     NoFraud {
         /// The content's digest.
         found: Digest,
     },
     /// Step 6: fraud is claimed, and there is no mail to look at. For callers of [`verify`], which can't know that.
     #[error(
-        "opening: fraud is claimed, and it takes the sealed mail to see it: supply that mail to verify the claim"
+        "opening: the proof accuses the sender of fraud, which cannot be verified without the sealed mail: supply that \
+         mail"
     )]
     FraudUnseen,
 }

@@ -40,7 +40,7 @@ pub const MAX_BYTES: usize = 512 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is larger than any that a cluster makes.
-    #[error("the view has {found} bytes, the limit is {MAX_BYTES}")]
+    #[error("the view (cluster configuration) has {found} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         found: usize,
@@ -88,8 +88,8 @@ pub enum Error {
     },
     /// More operators must agree than there are.
     #[error(
-        "{k} of {operators} operators can't agree: the approval threshold must be between 1 and the number of \
-             operators"
+        "{k} of {operators} operators is not a valid approval threshold: it must be between 1 and the number of \
+         operators"
     )]
     Operators {
         /// How many must agree.
@@ -105,7 +105,7 @@ pub enum Error {
     },
     /// Signed bytes would be dropped while their exchange may still be young.
     #[error(
-        "signed bytes are to be kept for {found}, expected at least the longest lifetime and the grace, {least}"
+        "the retention period is {found}, but must be at least the longest mail lifetime plus the grace period, {least}"
     )]
     Retention {
         /// The longest lifetime and the grace.
@@ -114,7 +114,7 @@ pub enum Error {
         found: Span,
     },
     /// The shortest lifetime is longer than the longest.
-    #[error("the shortest lifetime, {least}, is longer than the longest, {most}")]
+    #[error("the shortest lifetime of a mail, {least}, is longer than the longest, {most}")]
     Lifetimes {
         /// The shortest.
         least: Span,

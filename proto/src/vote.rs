@@ -62,7 +62,7 @@ pub enum Error {
         found: ClusterId,
     },
     /// A vote was given in another view.
-    #[error("vote {place} was given in epoch {found}, expected {expected}")]
+    #[error("vote {place} was cast in epoch {found}, expected {expected}")]
     Epoch {
         /// Its place.
         place: usize,
@@ -72,7 +72,7 @@ pub enum Error {
         found: u32,
     },
     /// A vote is by nobody in the view.
-    #[error("vote {place} is by {found}, who is no member in epoch {epoch}")]
+    #[error("vote {place} is by {found}, which is not a member in epoch {epoch}")]
     NoMember {
         /// Its place.
         place: usize,
@@ -82,7 +82,7 @@ pub enum Error {
         epoch: u32,
     },
     /// A vote's ballot does not include the leaf.
-    #[error("vote {place} is not for this leaf: {source}")]
+    #[error("vote {place} does not cover this verdict record: {source}")]
     Ballot {
         /// Its place.
         place: usize,
@@ -90,7 +90,7 @@ pub enum Error {
         source: merkle::Error,
     },
     /// There are too few votes.
-    #[error("{found} votes, and it takes {needed} for a quorum certificate")]
+    #[error("there are only {found} votes, but a quorum certificate requires {needed}")]
     TooFew {
         /// The quorum.
         needed: usize,

@@ -126,18 +126,13 @@ fn trusted(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let unsaid = Authority::root("Unsaid", key(3)?, |unsaid| unsaid.key_usages.clear())?;
     to.anchor("no-usage", "KeyUsage may be missing.", &unsaid.der, "");
     let signer = Authority::root("Alice", key(10)?, |alice| alice.is_ca = IsCa::NoCa)?;
-    to.anchor(
-        "no-authority",
-        "No CA's.",
-        &signer.der,
-        "is not that of a certificate authority: \"CN=Alice\"",
-    );
+    to.anchor("no-authority", "No CA's.", &signer.der, "is not a CA certificate: \"CN=Alice\"");
     let crl = Authority::root("Lists", key(3)?, |crl| crl.key_usages = vec![Usage::CrlSign])?;
     to.anchor(
         "other-usage",
         "A key for CRLs.",
         &crl.der,
-        "must be for keyCertSign, and its KeyUsage is [CRLSign]",
+        "must allow keyCertSign, but its KeyUsage is [CRLSign]",
     );
     let server =
         Authority::root("Servers", key(3)?, |tls| tls.extended_key_usages = vec![Purpose::ServerAuth])?;
@@ -148,17 +143,17 @@ fn trusted(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     if let Some(last) = changed.last_mut() {
         *last ^= 1;
     }
-    let error =
-        "trust anchor \"CN=Root\" says that it signed itself, and did not: InvalidSignatureForPublicKey";
+    let error = "trust anchor \"CN=Root\" names itself as its issuer, but its self-signature is invalid: \
+        InvalidSignatureForPublicKey";
     to.anchor("signature-changed", "The last bit of the signature.", &changed, error);
     let trailing = [root.der.as_slice(), &[0]].concat();
-    to.anchor("trailing", "A byte after the end.", &trailing, "is no X.509 certificate in DER");
+    to.anchor("trailing", "A byte after the end.", &trailing, "is not an X.509 certificate in DER");
     let large = Authority::root("Large", key(3)?, |large| {
         large.custom_extensions = vec![CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5; 4096])];
     })?;
     to.anchor("too-large", "More than 4096 bytes.", &large.der, "at most 4096 are allowed");
     let never = Authority::root("Never", key(3)?, |never| never.not_after = date_time_ymd(2024, 1, 1))?;
-    to.anchor("never-valid", "It ends before it begins.", &never.der, "which is never");
+    to.anchor("never-valid", "It ends before it begins.", &never.der, "has an empty validity period");
     let unknown = custom(&[1, 2, 3, 4], true, "0500")?;
     let critical =
         Authority::root("Critical", key(3)?, |critical| critical.custom_extensions = vec![unknown])?;

@@ -35,7 +35,7 @@ const CASES: &[Case] = &[
         ALTERNATIVE_NAMES,
         false,
         "30178111616c696365406578616d706c652e6f7267a3023000",
-        "certificate 0 is no X.509 certificate in DER",
+        "certificate 0 is not an X.509 certificate in DER",
     ),
     Case(
         "name-not-ascii",
@@ -43,7 +43,7 @@ const CASES: &[Case] = &[
         ALTERNATIVE_NAMES,
         false,
         "30188111616c696365406578616d706c652e6f72678203c3bc62",
-        "certificate 0 is no X.509 certificate in DER",
+        "certificate 0 is not an X.509 certificate in DER",
     ),
     Case("own-key-malformed", "SubjectKeyIdentifier holds NULL.", &[2, 5, 29, 14], false, "0500", ""),
     Case("issuer-key-malformed", "AuthorityKeyIdentifier holds NULL.", &[2, 5, 29, 35], false, "0500", ""),
@@ -87,7 +87,7 @@ pub(crate) fn odd(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         to.chain(name, meaning, &[&alice], &[&root.der], error);
     }
     let long = root.alice(|alice| alice.serial_number = Some(vec![1_u8; 22].into()))?;
-    let error = "certificate 0 is no X.509 certificate in DER";
+    let error = "certificate 0 is not an X.509 certificate in DER";
     to.chain("serial-too-long", "A serial number of 22 bytes.", &[&long], &[&root.der], error);
 
     let alice = root.alice(|_| {})?;

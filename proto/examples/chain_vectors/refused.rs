@@ -27,24 +27,24 @@ pub(crate) fn malformed(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         "no-bytes",
         "A certificate without a byte.",
         &[&[]],
-        "certificate 0 is no X.509 certificate in DER",
+        "certificate 0 is not an X.509 certificate in DER",
     );
     let trailing = [alice.as_slice(), &[0]].concat();
     refused(
         "trailing",
         "A byte after the end.",
         &[&trailing],
-        "certificate 0 is no X.509 certificate in DER",
+        "certificate 0 is not an X.509 certificate in DER",
     );
     let truncated = alice.split_last().map(|(_, rest)| rest).unwrap_or_default();
     refused(
         "truncated",
         "The last byte is missing.",
         &[truncated],
-        "certificate 0 is no X.509 certificate in DER",
+        "certificate 0 is not an X.509 certificate in DER",
     );
     let pem = b"-----BEGIN CERTIFICATE-----\n";
-    refused("pem", "PEM instead of DER.", &[pem], "certificate 0 is no X.509 certificate in DER");
+    refused("pem", "PEM instead of DER.", &[pem], "certificate 0 is not an X.509 certificate in DER");
     let twice = [custom(&[1, 2, 3, 4], false, "0500")?, custom(&[1, 2, 3, 4], false, "0500")?];
     let twice = root.alice(|alice| alice.custom_extensions = twice.into())?;
     refused(
@@ -76,9 +76,14 @@ pub(crate) fn malformed(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         alice.custom_extensions = vec![names];
     })?;
     let meaning = "A byte after the end of SubjectAltName.";
-    refused("trailing-in-extension", meaning, &[&trailing], "certificate 0 is no X.509 certificate in DER");
+    refused(
+        "trailing-in-extension",
+        meaning,
+        &[&trailing],
+        "certificate 0 is not an X.509 certificate in DER",
+    );
     let never = root.alice(|alice| alice.not_after = date_time_ymd(2029, 1, 1))?;
-    refused("never-valid", "It ends before it begins.", &[&never], "which is never");
+    refused("never-valid", "It ends before it begins.", &[&never], "has an empty validity period");
     let above = root.below("Above", 2, |_| {})?;
     let one = above.alice(|_| {})?;
     let meaning = "The second certificate is not the first one's issuer.";
@@ -86,7 +91,7 @@ pub(crate) fn malformed(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         "unrelated",
         meaning,
         &[&one, &root.der],
-        "that of \"CN=Root\", but the one before it was issued by \"CN=Above\"",
+        "has the subject \"CN=Root\", but the one before it was issued by \"CN=Above\"",
     );
     refused(
         "reversed",
@@ -117,7 +122,7 @@ pub(crate) fn malformed(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     );
     let identity = [[1].as_slice(), &[0; 31]].concat();
     let der = issue(identity, &rcgen::PKCS_ED25519)?;
-    refused("key-weak", "The neutral point.", &[&der], "is an Ed25519 key of small order");
+    refused("key-weak", "The neutral point.", &[&der], "is a weak Ed25519 key of small order");
     let der = issue(vec![7; 33], &rcgen::PKCS_ED25519)?;
     refused("key-too-long", "A key of 33 bytes.", &[&der], "is not the encoding of an Ed25519 key");
     Ok(())
@@ -165,18 +170,19 @@ pub(crate) fn not_hers(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         anchors,
         "the certificate is for [\"alice@example.org\\0",
     );
-    let error = "certificate 0 is valid from 2030-01-01T00:00:00Z on, and it is 2029-12-31T23:59:59.999Z";
+    let error =
+        "certificate 0 is not valid before 2030-01-01T00:00:00Z, and the time is 2029-12-31T23:59:59.999Z";
     to.chain_at("not-yet", "One millisecond too early.", &[&alice], anchors, (ALICE, BEGIN - 1), error);
-    let error = "certificate 0 was valid until 2031-01-01T00:00:00Z, and it is 2031-01-01T00:00:01Z";
+    let error = "certificate 0 expired at 2031-01-01T00:00:00Z, and the time is 2031-01-01T00:00:01Z";
     to.chain_at("expired", "One second too late.", &[&alice], anchors, (ALICE, END + 1000), error);
     let mut refused = |name: &str, meaning: &str, change: &dyn Fn(&mut CertificateParams), error: &str| {
         to.chain(name, meaning, &[&root.alice(|alice| change(alice))?], anchors, error);
         Outcome::Ok(())
     };
-    let error = "must be for digitalSignature or nonRepudiation, and its KeyUsage is missing";
+    let error = "must allow digitalSignature or nonRepudiation, but its KeyUsage is missing";
     refused("no-usage", "A signer must have KeyUsage.", &|alice| alice.key_usages.clear(), error)?;
     let error =
-        "certificate 0 must be for digitalSignature or nonRepudiation, and its KeyUsage is [KeyEncipherment]";
+        "certificate 0 must allow digitalSignature or nonRepudiation, but its KeyUsage is [KeyEncipherment]";
     refused(
         "other-usage",
         "A key for encryption.",
@@ -184,12 +190,12 @@ pub(crate) fn not_hers(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         error,
     )?;
     let (server, any) = (vec![Purpose::ServerAuth], vec![Purpose::Any]);
-    let error = "certificate 0 is for [\"1.3.6.1.5.5.7.3.1\"] only";
+    let error = "certificate 0 has the extended key usage [\"1.3.6.1.5.5.7.3.1\"] only";
     refused("other-purpose", "A TLS server's.", &|alice| alice.extended_key_usages = server.clone(), error)?;
-    let error = "certificate 0 is for [\"2.5.29.37.0\"] only";
+    let error = "certificate 0 has the extended key usage [\"2.5.29.37.0\"] only";
     refused("any-purpose", "anyExtendedKeyUsage.", &|alice| alice.extended_key_usages = any.clone(), error)?;
     let ca = |alice: &mut CertificateParams| alice.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let error = "the signer's certificate is that of a certificate authority, \"CN=Alice\"";
+    let error = "the signer's certificate is a CA certificate, \"CN=Alice\"";
     refused("signer-is-authority", "A signer is no CA.", &ca, error)?;
     Ok(())
 }
@@ -197,12 +203,13 @@ pub(crate) fn not_hers(to: &mut Vectors, root: &Authority) -> Outcome<()> {
 /// Chains that no anchor issued.
 pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let alice = root.alice(|_| {})?;
-    to.chain("no-anchors", "Nobody is trusted.", &[&alice], &[], "no trust anchor is \"CN=Root\"");
+    to.chain("no-anchors", "Nobody is trusted.", &[&alice], &[], "\"CN=Root\", is not a trust anchor");
     let other = Authority::root("Other", key(5)?, |_| {})?;
-    let error = "no trust anchor is \"CN=Root\", the issuer of the certificates; there are [\"CN=Other\"]";
+    let error = "the issuer of the certificates, \"CN=Root\", is not a trust anchor; the trusted CAs are \
+        [\"CN=Other\"]";
     to.chain("other-anchor", "Another authority is trusted.", &[&alice], &[&other.der], error);
     let forger = Authority::root("Root", key(6)?, |_| {})?;
-    let error = "do not lead to trust anchor \"CN=Root\": InvalidSignatureForPublicKey";
+    let error = "do not chain to trust anchor \"CN=Root\": InvalidSignatureForPublicKey";
     to.chain(
         "forged",
         "Issued by one who took the anchor's name.",
@@ -223,7 +230,7 @@ pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let namesake = |seed| Outcome::Ok(forger.below("P-384", seed, |_| {})?.der);
     let chain: [&[u8]; 4] = [&forger.alice(|_| {})?, &namesake(6)?, &namesake(7)?, &namesake(8)?];
     let meaning = "A forger's three authorities have the anchor's name: any could have issued any.";
-    let error = "do not lead to trust anchor \"CN=P-384\": InvalidSignatureForPublicKey";
+    let error = "do not chain to trust anchor \"CN=P-384\": InvalidSignatureForPublicKey";
     to.chain("forged-with-namesakes", meaning, &chain, &[&trusted.der], error);
     let itself = Authority::root("Alice", key(10)?, |alice| {
         alice.is_ca = IsCa::NoCa;
@@ -235,7 +242,7 @@ pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         "A signer vouches for itself.",
         &[&itself.der],
         &[&root.der],
-        "no trust anchor is \"CN=Alice\"",
+        "\"CN=Alice\", is not a trust anchor",
     );
 
     let mut below = |name: &str, meaning: &str, change: &dyn Fn(&mut CertificateParams), error: &str| {
@@ -243,7 +250,7 @@ pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         to.chain(name, meaning, &[&below.alice(|_| {})?, &below.der], &[&root.der], error);
         Outcome::Ok(())
     };
-    let error = "certificate 1 is not that of a certificate authority: \"CN=Below\"";
+    let error = "certificate 1 is not a CA certificate: \"CN=Below\"";
     below(
         "issuer-no-authority",
         "An issuer without BasicConstraints.",
@@ -256,14 +263,15 @@ pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         &|below| below.is_ca = IsCa::ExplicitNoCa,
         error,
     )?;
-    let error = "certificate 1 must be for keyCertSign, and its KeyUsage is [CRLSign]";
+    let error = "certificate 1 must allow keyCertSign, but its KeyUsage is [CRLSign]";
     below(
         "issuer-other-usage",
         "An issuer's key for CRLs.",
         &|below| below.key_usages = vec![Usage::CrlSign],
         error,
     )?;
-    let (purpose, error) = (vec![Purpose::ServerAuth], "certificate 1 is for [\"1.3.6.1.5.5.7.3.1\"] only");
+    let (purpose, error) =
+        (vec![Purpose::ServerAuth], "certificate 1 has the extended key usage [\"1.3.6.1.5.5.7.3.1\"] only");
     below(
         "issuer-other-purpose",
         "An issuer for TLS servers.",
@@ -275,14 +283,14 @@ pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         "issuer-expired",
         "An issuer that has expired.",
         &early,
-        "certificate 1 was valid until 2030-05-31T00:00:00Z",
+        "certificate 1 expired at 2030-05-31T00:00:00Z",
     )?;
     let late = |below: &mut CertificateParams| below.not_before = date_time_ymd(2030, 6, 2);
     below(
         "issuer-not-yet",
         "An issuer that is not yet valid.",
         &late,
-        "certificate 1 is valid from 2030-06-02T00:00:00Z",
+        "certificate 1 is not valid before 2030-06-02T00:00:00Z",
     )?;
     let constrain = |below: &mut CertificateParams| {
         let permitted_subtrees = vec![GeneralSubtree::Rfc822Name("example.org".into())];
@@ -306,15 +314,15 @@ pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
         meaning,
         &chain,
         &[&last.der],
-        "\"CN=Last\" allows 0 authorities below it, and there are 1",
+        "\"CN=Last\" allows 0 intermediate CAs below it, but the chain has 1",
     );
     let old = Authority::root("Old", key(5)?, |old| old.not_after = date_time_ymd(2030, 5, 31))?;
     let error =
-        "trust anchor \"CN=Old\" was valid until 2030-05-31T00:00:00Z, and it is 2030-06-01T00:00:00Z";
+        "trust anchor \"CN=Old\" expired at 2030-05-31T00:00:00Z, and the time is 2030-06-01T00:00:00Z";
     to.chain("anchor-expired", "An anchor that has expired.", &[&old.alice(|_| {})?], &[&old.der], error);
     let new = Authority::root("New", key(5)?, |new| new.not_before = date_time_ymd(2030, 6, 2))?;
-    let error =
-        "trust anchor \"CN=New\" is valid from 2030-06-02T00:00:00Z on, and it is 2030-06-01T00:00:00Z";
+    let error = "trust anchor \"CN=New\" is not valid before 2030-06-02T00:00:00Z, and the time is \
+        2030-06-01T00:00:00Z";
     to.chain(
         "anchor-not-yet",
         "An anchor that is not yet valid.",
@@ -330,9 +338,9 @@ pub(crate) fn aside(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let mut refused = |name: &str, meaning: &str, chain: &[&[u8]], anchor: &Authority, error: &str| {
         to.chain(name, meaning, chain, &[&anchor.der], error);
     };
-    let unsigned = "do not lead to trust anchor \"CN=Root\": InvalidSignatureForPublicKey";
+    let unsigned = "do not chain to trust anchor \"CN=Root\": InvalidSignatureForPublicKey";
     let stands_aside =
-        |place| format!("certificate {place} does not stand between the one before it and trust anchor");
+        |place| format!("certificate {place} is not on the path from the one before it to trust anchor");
     let (alice, issuing) = (root.alice(|_| {})?, root.below("Issuing", 2, |_| {})?);
     let under = issuing.alice(|_| {})?;
     let decoy = Authority::root("Issuing", key(6)?, |_| {})?;

@@ -31,13 +31,16 @@ pub enum Action {
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     /// The member has joined, and does not know its one-time key any more.
-    #[error("this member joined attempt {attempt}, but its saved DKG state is missing")]
+    #[error("this member joined DKG attempt {attempt}, but its saved DKG state is missing")]
     Nothing {
         /// The attempt.
         attempt: u32,
     },
     /// What is kept belongs to an attempt of the same number that began otherwise.
-    #[error("what is kept is of an attempt that began with {found}, but the log's began with {expected}")]
+    #[error(
+        "the saved DKG state is from an attempt with the start message {found}, but the log has the start message \
+         {expected}"
+    )]
     Begin {
         /// The log's.
         expected: Digest,
@@ -223,8 +226,9 @@ impl Turn<'_> {
         let seal = |member: &u16| {
             // All have joined.
             let join = self.attempt.joins.get(member).map(|join| join.payload().one_time);
-            let key =
-                join.ok_or_else(|| MemberError::Arithmetic(format!("member {member} has no one-time key")))?;
+            let key = join.ok_or_else(|| {
+                MemberError::Arithmetic(format!("member {member} has no one-time key for the DKG"))
+            })?;
             let reader = self.key_id(*member);
             let label: [&[u8]; 3] = [b"row", reader.as_bytes(), &key.to_bytes()];
             let mut rng = Stream::new(&self.kept.seed, &label);

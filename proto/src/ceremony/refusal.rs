@@ -11,7 +11,7 @@ pub enum Refusal {
     #[error(transparent)]
     Signature(#[from] cose::Error),
     /// It is about another proposal.
-    #[error("the message is about proposal {found}, and this ceremony about {expected}")]
+    #[error("the DKG message is for cluster proposal {found}, but this DKG is for {expected}")]
     Proposal {
         /// The ceremony's.
         expected: Digest,
@@ -19,7 +19,7 @@ pub enum Refusal {
         found: Digest,
     },
     /// It is about another change.
-    #[error("the message is about change {found}, and this resharing about {expected}")]
+    #[error("the message is for change {found}, but this key resharing is for {expected}")]
     Change {
         /// The resharing's.
         expected: Digest,
@@ -27,7 +27,7 @@ pub enum Refusal {
         found: Digest,
     },
     /// It belongs to an attempt that is over, or has not begun.
-    #[error("the message is of attempt {found}, and the running one is {expected} (0: none)")]
+    #[error("the DKG message is for attempt {found}, but the running attempt is {expected} (0: none)")]
     Attempt {
         /// The running attempt, 0 if there is none.
         expected: u32,
@@ -36,7 +36,7 @@ pub enum Refusal {
     },
     /// It belongs to an attempt of this number that began otherwise.
     #[error(
-        "the message is of an attempt that began with {found}, and the running one began with {expected}"
+        "the DKG message is for an attempt with the start message {found}, but the running attempt has {expected}"
     )]
     Begun {
         /// The digest of the begin here.
@@ -45,7 +45,7 @@ pub enum Refusal {
         found: Digest,
     },
     /// An attempt has the number of an older one, or one that is far above the next.
-    #[error("attempt {found} can't begin, the next is {expected}")]
+    #[error("DKG attempt {found} can't begin: the next attempt is number {expected}")]
     Number {
         /// The next attempt.
         expected: u32,
@@ -53,33 +53,38 @@ pub enum Refusal {
         found: u32,
     },
     /// The key is fixed, but not all required members have proved that their shares work.
-    #[error("the key of attempt {attempt} is fixed: only another proposal can replace it")]
+    #[error(
+        "DKG attempt {attempt} has already determined the cluster's key: only another proposal can replace it"
+    )]
     Fixed {
         /// The attempt.
         attempt: u32,
     },
     /// The key is made.
-    #[error("the key is made already: DKG attempt {attempt} has finished")]
+    #[error("the cluster's key is already generated: DKG attempt {attempt} has finished")]
     Finished {
         /// The attempt that made it.
         attempt: u32,
     },
     /// The new shares are fixed, but not all required members have proved that theirs work.
-    #[error("the new shares of attempt {attempt} are fixed: only another change can replace them")]
+    #[error(
+        "resharing attempt {attempt} has already determined the new shares of the key: only another change can replace \
+         them"
+    )]
     SharesFixed {
         /// The attempt.
         attempt: u32,
     },
     /// The new shares are made.
-    #[error("the new shares are made already: resharing attempt {attempt} has finished")]
+    #[error("the new shares of the key are already generated: resharing attempt {attempt} has finished")]
     SharesMade {
         /// The attempt that made them.
         attempt: u32,
     },
     /// The signer is not authorized to start a resharing.
     #[error(
-        "{found} can't let the resharing begin: only the cluster's operators may, or its members if it has no \
-         operators"
+        "key {found} may not start the resharing of the cluster's key: only the cluster's operators may, or its \
+         members if it has no operators"
     )]
     Beginner {
         /// Who signed.
@@ -94,13 +99,13 @@ pub enum Refusal {
         found: usize,
     },
     /// A new member deals, which has no old share.
-    #[error("{member} deals, and was no member before: it has no share of the key")]
+    #[error("{member} sent a resharing message (dealing), but is a new member: it has no share of the key")]
     NothingToDeal {
         /// The author.
         member: String,
     },
     /// The signer of the start message is not an operator.
-    #[error("{found} is none of the proposal's {operators} operators")]
+    #[error("key {found} is not one of the proposal's {operators} operators")]
     NoOperator {
         /// How many there are.
         operators: usize,
@@ -108,7 +113,7 @@ pub enum Refusal {
         found: KeyId,
     },
     /// A participant is no member.
-    #[error("participant {found} is none of the {members} members")]
+    #[error("DKG participant {found} is not one of the {members} members")]
     NoMember {
         /// How many there are.
         members: usize,
@@ -116,7 +121,7 @@ pub enum Refusal {
         found: u16,
     },
     /// Too few take part.
-    #[error("{found} members take part, and it takes {needed} to begin an attempt")]
+    #[error("only {found} members take part in the DKG, but {needed} are required to begin an attempt")]
     TooFew {
         /// q + f.
         needed: usize,
@@ -124,7 +129,7 @@ pub enum Refusal {
         found: usize,
     },
     /// Its author does not take part in this attempt.
-    #[error("{found} does not take part in attempt {attempt}")]
+    #[error("{found} does not take part in DKG attempt {attempt}")]
     Stranger {
         /// The attempt.
         attempt: u32,
@@ -132,7 +137,7 @@ pub enum Refusal {
         found: KeyId,
     },
     /// What it rests on is not there yet.
-    #[error("the {kind} of {member} comes too early: the attempt is still {step}")]
+    #[error("the DKG message ({kind}) of {member} comes too early: the attempt is still {step}")]
     Early {
         /// What came.
         kind: Kind,
@@ -142,7 +147,9 @@ pub enum Refusal {
         step: Step,
     },
     /// There are as many dealings as there have to be.
-    #[error("the DKG dealing of {member} comes too late: all {dealings} dealings have arrived")]
+    #[error(
+        "the DKG contribution (dealing) of {member} comes too late: all {dealings} dealings have arrived"
+    )]
     Late {
         /// Its author.
         member: String,
@@ -150,7 +157,7 @@ pub enum Refusal {
         dealings: usize,
     },
     /// The author has said this, or was convicted of saying two things.
-    #[error("the {kind} of {member} is there already")]
+    #[error("the DKG message ({kind}) of {member} is a duplicate")]
     Repeated {
         /// What came.
         kind: Kind,
@@ -158,7 +165,9 @@ pub enum Refusal {
         member: String,
     },
     /// The dealing is for another number of shares.
-    #[error("the DKG dealing of {member} is for tokens of {found} shares, expected {expected}")]
+    #[error(
+        "the DKG contribution (dealing) of {member} is for a threshold of {found} shares, expected {expected}"
+    )]
     Threshold {
         /// Its author.
         member: String,
@@ -168,7 +177,9 @@ pub enum Refusal {
         found: usize,
     },
     /// The dealing is for another number of readers.
-    #[error("the dealing of {member} has {found} rows for {expected} participants")]
+    #[error(
+        "the DKG contribution (dealing) of {member} has {found} encrypted shares (rows) for {expected} participants"
+    )]
     Rows {
         /// Its author.
         member: String,
@@ -178,7 +189,9 @@ pub enum Refusal {
         found: usize,
     },
     /// A complaint is about a dealing that is not there.
-    #[error("{member} complains about dealing {found}, and there are {dealings}")]
+    #[error(
+        "{member} complains about DKG contribution (dealing) number {found}, but there are only {dealings}"
+    )]
     NoSuchPlace {
         /// The author.
         member: String,
@@ -188,7 +201,7 @@ pub enum Refusal {
         found: u16,
     },
     /// An opening is for a dealing that its author did not deal.
-    #[error("{member} opens a row of {found}, which is not its dealing")]
+    #[error("{member} reveals a share (row) of the DKG contribution {found}, which is not its own dealing")]
     NotItsDealing {
         /// The author.
         member: String,
@@ -197,8 +210,8 @@ pub enum Refusal {
     },
     /// Nobody may ask for this row.
     #[error(
-        "{member} opens the row of member {reader}, who is not among the {answered} whose DKG complaints must be \
-         answered"
+        "{member} reveals the share (row) of member {reader}, who is not among the {answered} whose DKG complaints \
+         must be answered"
     )]
     NotAsked {
         /// The author.
@@ -209,7 +222,9 @@ pub enum Refusal {
         reader: u16,
     },
     /// A member signs a set of which it has not all rows.
-    #[error("{member} signs the qualified set without having its row of the DKG dealing by {dealer}")]
+    #[error(
+        "{member} signs the set of accepted DKG contributions without having its share (row) of the dealing by {dealer}"
+    )]
     Unresolved {
         /// The author.
         member: String,

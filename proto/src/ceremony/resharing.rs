@@ -138,7 +138,7 @@ pub enum NewSharesError {
     #[error("new shares: {0}")]
     Change(#[from] change::Error),
     /// They are of another key.
-    #[error("the new shares are of key {found}, and the cluster's is {expected}")]
+    #[error("the new shares belong to the public key {found}, but the cluster's key is {expected}")]
     Key {
         /// The cluster's key.
         expected: PublicKey,
@@ -146,7 +146,7 @@ pub enum NewSharesError {
         found: PublicKey,
     },
     /// They are for another number of members.
-    #[error("{found} of the new shares make a token, and it is to take {expected}")]
+    #[error("the new shares of the key have a signing threshold of {found}, expected {expected}")]
     Quorum {
         /// `q` after the change.
         expected: usize,
@@ -154,7 +154,10 @@ pub enum NewSharesError {
         found: usize,
     },
     /// A proof is of nobody who gets a share.
-    #[error("there is a proof of member {found}, and after the change there are {members}")]
+    #[error(
+        "the resharing has a proof from member number {found}, but the cluster has only {members} members after the \
+         change"
+    )]
     NoMember {
         /// How many there are.
         members: usize,
@@ -163,8 +166,8 @@ pub enum NewSharesError {
     },
     /// Too few have shown that their shares work.
     #[error(
-        "{found} members have shown that their new shares work, and it takes {expected} to finish the \
-             resharing"
+        "only {found} members have shown that their new shares work, but {expected} are required to finish the key \
+         resharing"
     )]
     TooFew {
         /// q + f.

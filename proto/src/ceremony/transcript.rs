@@ -93,7 +93,7 @@ pub enum Error {
     #[error("transcript: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is larger than any that is read.
-    #[error("the transcript has {found} bytes, the limit is {expected}", expected = Transcript::MAX_BYTES)]
+    #[error("the DKG transcript has {found} bytes, the limit is {expected}", expected = Transcript::MAX_BYTES)]
     TooLarge {
         /// Its size.
         found: usize,
@@ -113,7 +113,9 @@ pub enum Error {
         source: cose::Error,
     },
     /// A begin message follows the messages of an attempt, and so voids them.
-    #[error("message {place} of the transcript is a begin, and what stands before it is void")]
+    #[error(
+        "message {place} of the DKG transcript starts a new attempt, which invalidates the messages before it"
+    )]
     Void {
         /// Its place, from 0.
         place: usize,
@@ -127,10 +129,12 @@ pub enum Error {
         source: Refusal,
     },
     /// It ends before the ceremony did.
-    #[error("the transcript ends before the token over the genesis is complete")]
+    #[error(
+        "the DKG transcript ends before the threshold signature on the first cluster configuration is complete"
+    )]
     Unfinished,
     /// It ends before the resharing did.
-    #[error("the transcript ends before enough members have shown that their new shares work")]
+    #[error("the key resharing transcript ends before enough members have shown that their new shares work")]
     Unshared,
     /// What it made is no trust file.
     #[error(transparent)]

@@ -25,7 +25,7 @@ const UTC_TIME: u8 = 0x17;
 pub enum CrlError {
     /// It is larger than one may be.
     #[error(
-        "the revocation list has {found} bytes, and may have {most}: have the operators revoke the certificate"
+        "the revocation list has {found} bytes, but the limit is {most}: have the operators revoke the certificate"
     )]
     TooLarge {
         /// The largest size in bytes.
@@ -37,7 +37,7 @@ pub enum CrlError {
     #[error("the revocation list is malformed: {0}")]
     Der(String),
     /// It is another CA's.
-    #[error("the revocation list is from {found}, and the certificate from {expected}")]
+    #[error("the revocation list is from {found}, but the certificate was issued by {expected}")]
     Issuer {
         /// Who issued the certificate.
         expected: String,
@@ -60,7 +60,7 @@ pub enum CrlError {
     #[error("the certificate is not in the revocation list")]
     Unlisted,
     /// The certificate is on hold: the CA may reinstate it.
-    #[error("the revocation list has the certificate only on hold")]
+    #[error("the revocation list marks the certificate as on hold, not as permanently revoked")]
     Hold,
 }
 

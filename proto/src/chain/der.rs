@@ -14,13 +14,13 @@ pub(super) const SET: u8 = 0x31;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Error {
     /// A value is cut, or its length is not written as DER has it.
-    #[error("a value has no length in DER, or is cut")]
+    #[error("a DER value has an invalid length, or is truncated")]
     Length,
     /// A value of another kind stands here, or none.
-    #[error("a value with the tag {0:#04x} is missing")]
+    #[error("a DER value with the tag {0:#04x} is missing")]
     Missing(u8),
     /// There is more than there should be.
-    #[error("something stands behind the end of a value")]
+    #[error("trailing bytes follow the end of a DER value")]
     Trailing,
     /// A value is not one of its kind.
     #[error("{0}")]

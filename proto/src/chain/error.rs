@@ -29,7 +29,7 @@ pub enum Error {
         found: usize,
     },
     /// A certificate is not DER, or something is left over at its end or at the end of a part.
-    #[error("certificate {place} is no X.509 certificate in DER: {problem}")]
+    #[error("certificate {place} is not an X.509 certificate in DER: {problem}")]
     Der {
         /// Its place.
         place: usize,
@@ -54,7 +54,7 @@ pub enum Error {
         oid: String,
     },
     /// A certificate expires before it becomes valid.
-    #[error("certificate {place} is valid from {not_before} to {not_after}, which is never")]
+    #[error("certificate {place} has an empty validity period, from {not_before} to {not_after}")]
     Validity {
         /// Its place.
         place: usize,
@@ -64,7 +64,9 @@ pub enum Error {
         not_after: Timestamp,
     },
     /// A certificate is not its predecessor's issuer.
-    #[error("certificate {place} is that of {found:?}, but the one before it was issued by {expected:?}")]
+    #[error(
+        "certificate {place} of the chain has the subject {found:?}, but the one before it was issued by {expected:?}"
+    )]
     Order {
         /// Its place.
         place: usize,
@@ -88,7 +90,7 @@ pub enum Error {
         found: String,
     },
     /// A key is a point of small order: a signature under it can be valid for any message.
-    #[error("{found} is an Ed25519 key of small order")]
+    #[error("key {found} is a weak Ed25519 key of small order")]
     WeakKey {
         /// Its bytes in hexadecimal.
         found: String,
@@ -102,7 +104,7 @@ pub enum Error {
         found: Vec<String>,
     },
     /// A certificate is not valid yet.
-    #[error("certificate {place} is valid from {not_before} on, and it is {at}")]
+    #[error("certificate {place} is not valid before {not_before}, and the time is {at}")]
     NotYetValid {
         /// Its place.
         place: usize,
@@ -112,7 +114,7 @@ pub enum Error {
         at: Timestamp,
     },
     /// A certificate is no longer valid.
-    #[error("certificate {place} was valid until {not_after}, and it is {at}")]
+    #[error("certificate {place} expired at {not_after}, and the time is {at}")]
     Expired {
         /// Its place.
         place: usize,
@@ -122,7 +124,7 @@ pub enum Error {
         at: Timestamp,
     },
     /// A certificate's key may not be used for this.
-    #[error("the key of certificate {place} must be for {expected}, and its KeyUsage is {found}")]
+    #[error("the key of certificate {place} must allow {expected}, but its KeyUsage is {found}")]
     KeyUsage {
         /// Its place.
         place: usize,
@@ -132,7 +134,7 @@ pub enum Error {
         found: String,
     },
     /// A certificate is for other purposes than mail.
-    #[error("certificate {place} is for {found:?} only, not for {expected}")]
+    #[error("certificate {place} has the extended key usage {found:?} only, not {expected}")]
     Purpose {
         /// Its place.
         place: usize,
@@ -142,13 +144,13 @@ pub enum Error {
         found: Vec<String>,
     },
     /// The signer's certificate is a CA's.
-    #[error("the signer's certificate is that of a certificate authority, {subject:?}")]
+    #[error("the signer's certificate is a CA certificate, {subject:?}, not an end-entity certificate")]
     SignerIsAuthority {
         /// Its subject.
         subject: String,
     },
     /// A certificate that should be a CA's is not (BasicConstraints).
-    #[error("certificate {place} is not that of a certificate authority: {subject:?}")]
+    #[error("certificate {place} is not a CA certificate: {subject:?}")]
     NotAuthority {
         /// Its place.
         place: usize,
@@ -156,7 +158,9 @@ pub enum Error {
         subject: String,
     },
     /// No anchor issued the chain.
-    #[error("no trust anchor is {issuer:?}, the issuer of the certificates; there are {anchors:?}")]
+    #[error(
+        "the issuer of the certificates, {issuer:?}, is not a trust anchor; the trusted CAs are {anchors:?}"
+    )]
     NoAnchor {
         /// The issuer of the chain's last certificate.
         issuer: String,
@@ -164,7 +168,7 @@ pub enum Error {
         anchors: Vec<String>,
     },
     /// The path from the signer's certificate to an anchor does not verify.
-    #[error("the certificates do not lead to trust anchor {anchor:?}: {problem}{}", explained(problem))]
+    #[error("the certificates do not chain to trust anchor {anchor:?}: {problem}{}", explained(problem))]
     Path {
         /// The anchor's subject.
         anchor: String,
@@ -173,7 +177,7 @@ pub enum Error {
     },
     /// A certificate has no part in what leads to the anchor, or not in its place.
     #[error(
-        "certificate {place} does not stand between the one before it and trust anchor {anchor:?}: leave it out"
+        "certificate {place} is not on the path from the one before it to trust anchor {anchor:?}: leave it out"
     )]
     Aside {
         /// Its place.
@@ -182,7 +186,7 @@ pub enum Error {
         anchor: String,
     },
     /// The anchor allows fewer CAs between itself and the signer (pathLenConstraint).
-    #[error("trust anchor {anchor:?} allows {most} authorities below it, and there are {found}")]
+    #[error("trust anchor {anchor:?} allows {most} intermediate CAs below it, but the chain has {found}")]
     PathLength {
         /// The anchor's subject.
         anchor: String,
@@ -192,7 +196,7 @@ pub enum Error {
         found: usize,
     },
     /// The anchor is not valid yet.
-    #[error("trust anchor {anchor:?} is valid from {not_before} on, and it is {at}")]
+    #[error("trust anchor {anchor:?} is not valid before {not_before}, and the time is {at}")]
     AnchorNotYetValid {
         /// The anchor's subject.
         anchor: String,
@@ -202,7 +206,7 @@ pub enum Error {
         at: Timestamp,
     },
     /// The anchor is no longer valid.
-    #[error("trust anchor {anchor:?} was valid until {not_after}, and it is {at}")]
+    #[error("trust anchor {anchor:?} expired at {not_after}, and the time is {at}")]
     AnchorExpired {
         /// The anchor's subject.
         anchor: String,
@@ -212,7 +216,9 @@ pub enum Error {
         at: Timestamp,
     },
     /// An anchor that names itself as its issuer did not sign itself.
-    #[error("trust anchor {anchor:?} says that it signed itself, and did not: {problem}")]
+    #[error(
+        "trust anchor {anchor:?} names itself as its issuer, but its self-signature is invalid: {problem}"
+    )]
     SelfSignature {
         /// The anchor's subject.
         anchor: String,

@@ -45,7 +45,7 @@ pub enum Problem {
         found: u64,
     },
     /// The file is truncated within the record.
-    #[error("the file ends within the record, {missing} bytes are missing")]
+    #[error("the file is truncated within a record: {missing} bytes are missing")]
     Truncated {
         /// How many, as far as is known.
         missing: u64,
@@ -65,7 +65,10 @@ pub enum Problem {
         place: usize,
     },
     /// A ballot's bitmap does not have one bit for each leaf.
-    #[error("the ballot has {found} bytes or bits beyond {expected} leaves")]
+    #[error(
+        "a vote's bitmap ({found} bytes) does not have exactly one bit for each of the entry's {expected} verdict \
+         records"
+    )]
     Ballot {
         /// The entry's leaves.
         expected: usize,
@@ -73,7 +76,10 @@ pub enum Problem {
         found: usize,
     },
     /// Signed statements are either here or dropped.
-    #[error("the statements are {found}, expected either an NRO or the time when they were dropped")]
+    #[error(
+        "the signed statements of sender and recipient are {found}; expected either the statements or the time of \
+         their deletion"
+    )]
     Statements {
         /// What came.
         found: &'static str,
@@ -87,7 +93,7 @@ pub enum Problem {
         found: u64,
     },
     /// The end names another digest than the file has.
-    #[error("the end says that all before it has digest {expected}, and it has {found}")]
+    #[error("the end record gives the file's digest as {expected}, but the digest is {found}")]
     Digest {
         /// The end's.
         expected: Digest,

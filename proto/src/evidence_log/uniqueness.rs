@@ -86,7 +86,8 @@ impl Verifier<'_> {
             let (expected, found) = (round.saturating_add(1), seen.round.get());
             if expected != found {
                 let problem = format!(
-                    "expected round {expected} of this exchange, found round {found}: it would be decided twice"
+                    "expected voting round {expected} of this exchange, found round {found}: the exchange would be \
+                     decided twice"
                 );
                 self.wrong(Check::Once, mark, problem);
             }
@@ -95,7 +96,7 @@ impl Verifier<'_> {
                 match token {
                     Some(other) if other != seen.verdict => {
                         let problem = format!(
-                            "the exchange has a token for {other}, and one for {} as well",
+                            "the exchange has threshold signatures for two verdicts, {other} and {}",
                             seen.verdict
                         );
                         self.wrong(Check::Once, mark, problem);

@@ -104,7 +104,9 @@ impl VerdictRecord {
         } else {
             let due = leaf.time.plus(rules.retention);
             if !self.dropped.is_some_and(|when| due <= when && when <= now.plus(rules.skew)) {
-                return Err(format!("its signed statements are missing, and must be kept until {due}"));
+                return Err(format!(
+                    "the signed statements of sender and recipient are missing, but must be kept until {due}"
+                ));
             }
         }
         if let Some(certificate) = &self.certificate {

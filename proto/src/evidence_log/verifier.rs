@@ -69,24 +69,27 @@ impl<'t> Verifier<'t> {
     pub fn new(header: Header, trust: &'t Trust, log: usize) -> Result<Self, String> {
         let (expected, found) = (trust.cluster(), header.cluster);
         if expected != found {
-            return Err(format!("it is of cluster {found}, and you trust {expected}"));
+            return Err(format!("this is the log of cluster {found}, but the trust file is for {expected}"));
         }
         let view = trust.view_of(header.epoch).ok_or_else(|| {
             let newest = trust.view().epoch();
             format!(
-                "the log is from epoch {}, and the trust file knows views up to epoch {newest}: get the newest \
-                 trust file with `fairpostctl change fetch`, or from an operator",
+                "the log is from epoch {}, but the trust file only covers epochs up to {newest}: get the newest trust \
+                 file with `fairpostctl change fetch`, or from an operator",
                 header.epoch
             )
         })?;
         let (expected, found) = (view.digest(), header.view);
         if expected != found {
             return Err(format!(
-                "the log is from view {found}, and the trusted one of that epoch is {expected}"
+                "the log is from cluster configuration {found}, but the trust file has {expected} for that epoch"
             ));
         }
         if view.member_by_name(&header.node).is_none() {
-            return Err(format!("the log is from server {:?}, and the view has no such member", header.node));
+            return Err(format!(
+                "the log is from server {:?}, which is not a member in that epoch",
+                header.node
+            ));
         }
         let verified = Verified {
             log: header.log.clone(),
@@ -145,7 +148,7 @@ impl<'t> Verifier<'t> {
             seen.token = false;
         }
         let mark = Location { sequence: None, index: Some(index), exchange: Some(exchange) };
-        let problem = format!("expected the cluster's token for {verdict}, found one that does not verify");
+        let problem = format!("the cluster's threshold signature on the verdict {verdict} does not verify");
         self.verified.findings.add(Check::Token, mark, problem);
     }
 
@@ -166,14 +169,18 @@ impl<'t> Verifier<'t> {
         }
         let (last, time) = (self.verified.time, entry.time);
         if time < last {
-            let problem = format!("expected a time no earlier than the last entry's, {last}, found {time}");
+            let problem =
+                format!("the log entry's time, {time}, is earlier than the previous entry's, {last}");
             self.wrong(Check::Order, mark, problem);
         }
         let mut hashes = Vec::with_capacity(entry.leaves.len());
         for (leaf, index) in entry.leaves.iter().zip(self.verified.log.size()..) {
             let mark = Location { index: Some(index), exchange: Some(leaf.exchange), ..mark };
             if leaf.round == Round::FIRST && leaf.time != time {
-                let problem = format!("expected the entry's time {time}, found {}", leaf.time);
+                let problem = format!(
+                    "the verdict record should have its log entry's time, {time}, but has {}",
+                    leaf.time
+                );
                 self.wrong(Check::Order, mark, problem);
             }
             let hash = leaf.hash();
@@ -183,7 +190,7 @@ impl<'t> Verifier<'t> {
         let (size, root) = (self.verified.log.size(), self.verified.log.root());
         if (entry.log_size, entry.log_root) != (size, root) {
             let problem = format!(
-                "the leaves make size {size} and root {root}, found size {} and root {}",
+                "the log's records give size {size} and Merkle root {root}, but the entry declares size {} and root {}",
                 entry.log_size, entry.log_root
             );
             self.wrong(Check::Tree, mark, problem);
@@ -223,8 +230,10 @@ impl<'t> Verifier<'t> {
                 }
             };
             if vote.sequence != entry.sequence {
-                let problem =
-                    format!("{name}'s vote: expected one on this entry, found one on {}", vote.sequence);
+                let problem = format!(
+                    "{name}'s vote is stored with this log entry, but is for entry {}",
+                    vote.sequence
+                );
                 self.wrong(Check::Votes, mark, problem);
                 continue;
             }
@@ -232,7 +241,7 @@ impl<'t> Verifier<'t> {
             let found = *roots.entry(&ballot.leaves).or_insert_with(chosen);
             if found != vote.ballot {
                 let problem = format!(
-                    "{name}'s vote: expected leaves whose ballot has root {}, found {found}",
+                    "{name}'s vote is signed for the Merkle root {}, but the verdicts that it lists give {found}",
                     vote.ballot
                 );
                 self.wrong(Check::Votes, mark, problem);
@@ -242,7 +251,7 @@ impl<'t> Verifier<'t> {
                 same += 1;
             } else {
                 let problem = format!(
-                    "{name} signed another log: size {} and root {}, and here it is {} and {}",
+                    "{name} signed another log, of size {} and Merkle root {}; this log has size {} and root {}",
                     vote.log_size, vote.log_root, log.0, log.1
                 );
                 self.verified.notes.add(Check::Votes, mark, problem);
@@ -273,8 +282,9 @@ impl<'t> Verifier<'t> {
             return Err(format!("expected cluster {}, found {cluster}", self.trust.cluster()));
         }
         let view = self.trust.view_of(epoch).ok_or_else(|| format!("no view has epoch {epoch}"))?;
-        let (_, member) =
-            view.member_by_key(signer).ok_or_else(|| format!("it is not a member in epoch {epoch}"))?;
+        let (_, member) = view
+            .member_by_key(signer)
+            .ok_or_else(|| format!("the signer is not a member in epoch {epoch}"))?;
         signed.verify(&member.identity).map_err(|error| error.to_string())?;
         Ok(member.name.clone())
     }
@@ -292,7 +302,8 @@ impl<'t> Verifier<'t> {
         let index = first.saturating_add(place as u64);
         let mark = Location { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
         if kept.index != index {
-            let problem = format!("expected the record of leaf {index}, found leaf {}", kept.index);
+            let problem =
+                format!("expected the evidence for log record {index}, found that for record {}", kept.index);
             self.wrong(Check::Order, mark, problem);
         }
         if leaf.round > Round::FIRST {
@@ -330,7 +341,7 @@ impl<'t> Verifier<'t> {
             return match kept.dropped {
                 Some(when) if when >= due => Ok(()),
                 found => Err(format!(
-                    "the signed statements must be kept until {due}, but were dropped at {found:?}"
+                    "the signed statements must be kept until {due}, but were deleted at {found:?}"
                 )),
             };
         };
@@ -359,7 +370,9 @@ impl<'t> Verifier<'t> {
         self.member(*signed.signer(), said.epoch, said.cluster, signed)?;
         let (expected, found) = ((leaf.exchange, leaf.round, hash), (said.exchange, said.round, said.leaf));
         if expected != found {
-            return Err(format!("expected one of {expected:?}, found one of {found:?}"));
+            return Err(format!(
+                "expected an acknowledgement of the exchange, round and record {expected:?}, found one of {found:?}"
+            ));
         }
         Ok(())
     }
@@ -369,7 +382,8 @@ impl<'t> Verifier<'t> {
             (self.verified.sequence, self.verified.log.size(), self.verified.log.root());
         if (end.sequence, end.log_size, end.log_root) != (sequence, size, root) {
             let problem = format!(
-                "expected entry {sequence}, size {size} and root {root}, found entry {}, size {} and root {}",
+                "the log ends at entry {sequence}, size {size} and Merkle root {root}, but its end record says entry \
+                 {}, size {} and root {}",
                 end.sequence, end.log_size, end.log_root
             );
             self.wrong(Check::End, Location::default(), problem);
@@ -377,7 +391,7 @@ impl<'t> Verifier<'t> {
         let header = &self.verified.header;
         if (header.until, header.size) != (sequence, size) {
             let problem = format!(
-                "the header says that it goes to entry {} and size {}, but found the end at entry {sequence} and \
+                "the header says that the log extends to entry {} and size {}, but it ends at entry {sequence} and \
                  size {size}",
                 header.until, header.size
             );
@@ -394,8 +408,8 @@ impl<'t> Verifier<'t> {
             && when > now.plus(self.view.parameters().skew)
         {
             let problem = format!(
-                "the signed statements are said to be dropped at {when}, which is in the future: this machine's \
-                 clock says {now}"
+                "the signed statements are marked as deleted at {when}, which is in the future: this machine's clock \
+                 says {now}"
             );
             self.wrong(Check::Statements, mark, problem);
         }

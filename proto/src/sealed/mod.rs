@@ -76,13 +76,13 @@ pub use self::{DecryptionPolicy as Access, MalformedContent as Garbage, SealPara
 #[non_exhaustive]
 pub enum Error {
     /// The container does not begin with [`MAGIC`].
-    #[error("a sealed mail begins with {}, not with {found}", hex::encode(MAGIC))]
+    #[error("a sealed mail begins with the magic bytes {}, not with {found}", hex::encode(MAGIC))]
     Magic {
         /// What it begins with, in hexadecimal.
         found: String,
     },
     /// The container's header is longer than allowed.
-    #[error("the container's header has {found} bytes, and {limit} are allowed")]
+    #[error("the sealed mail's header has {found} bytes, but the limit is {limit}")]
     ContainerHeader {
         /// The limit: [`MAX_HEADER`].
         limit: u32,
@@ -90,7 +90,7 @@ pub enum Error {
         found: u64,
     },
     /// The container ends within its header.
-    #[error("the container ends within its header: {found} of {expected} bytes")]
+    #[error("the sealed mail is truncated within its header: {found} of {expected} bytes")]
     ContainerCut {
         /// The length that it claims, or that of the part before the header.
         expected: u64,
@@ -98,7 +98,10 @@ pub enum Error {
         found: u64,
     },
     /// The body is no age v1 file.
-    #[error("the body begins with {found:?}, not with {expected:?}")]
+    #[error(
+        "the body of the sealed mail is not in the age encryption format: it begins with {found:?}, not with \
+         {expected:?}"
+    )]
     NotAge {
         /// How an age v1 file begins.
         expected: &'static str,
@@ -106,19 +109,19 @@ pub enum Error {
         found: String,
     },
     /// The age header does not end within the limit.
-    #[error("the age header is longer than {limit} bytes")]
+    #[error("the age header of the encrypted mail is longer than {limit} bytes")]
     AgeHeaderTooLong {
         /// The limit: [`MAX_AGE_HEADER`].
         limit: u64,
     },
     /// The body ends within the age header.
-    #[error("the body ends within the age header, after {found} bytes")]
+    #[error("the encrypted mail ends within the age header, after {found} bytes")]
     AgeHeaderCut {
         /// The bytes that there are.
         found: usize,
     },
     /// A line of the age header is not as the format has it, or not in its one canonical encoding.
-    #[error("line {line} of the age header is no {expected}: {found:?}")]
+    #[error("line {line} of the age header of the encrypted mail is not a valid {expected}: {found:?}")]
     AgeHeaderLine {
         /// Which line, counted from 1.
         line: usize,
@@ -128,7 +131,9 @@ pub enum Error {
         found: String,
     },
     /// There is a second stanza.
-    #[error("the age header has a second stanza, {found:?}: only one is allowed")]
+    #[error(
+        "the age header of the encrypted mail has a second stanza, {found:?}: only one recipient entry is allowed"
+    )]
     SecondStanza {
         /// Its line.
         found: String,
@@ -142,7 +147,9 @@ pub enum Error {
         found: String,
     },
     /// The stanza has too many arguments, or too few.
-    #[error("the stanza has {found} arguments, not {expected}")]
+    #[error(
+        "the stanza (recipient entry) in the encrypted mail's age header has {found} arguments, not {expected}"
+    )]
     Arguments {
         /// The number that its type has.
         expected: usize,
@@ -166,7 +173,10 @@ pub enum Error {
         found: ExchangeId,
     },
     /// The stanza's body has not the length of its type.
-    #[error("the stanza's body has {found} bytes, not {expected}")]
+    #[error(
+        "the stanza (recipient entry) in the encrypted mail's age header is malformed: its body has {found} bytes, not \
+         {expected}"
+    )]
     StanzaBody {
         /// The length that its type has.
         expected: usize,
@@ -177,10 +187,15 @@ pub enum Error {
     #[error(transparent)]
     Lock(#[from] lock::Error),
     /// In CMP2 the lock lies in the parties' copies only.
-    #[error("in CMP2 the lock is encrypted: reading it requires the recipient's or the sender's sealing key")]
+    #[error(
+        "under protocol CMP2, reading the lock (encrypted mail key) requires the recipient's or the sender's private \
+         key"
+    )]
     NotInTheOpen,
     /// Neither copy opens with this key for this exchange.
-    #[error("neither copy of the lock opens with sealing key {key} for exchange {exchange}")]
+    #[error(
+        "neither copy of the lock (encrypted mail key) of exchange {exchange} can be decrypted with the key {key}"
+    )]
     NoCopy {
         /// The public part of the key that was tried.
         key: SealingPublicKey,
@@ -188,7 +203,9 @@ pub enum Error {
         exchange: ExchangeId,
     },
     /// A lock is not the one that the stanza names.
-    #[error("the lock's digest is {found}, and the stanza names {expected}")]
+    #[error(
+        "the lock (encrypted mail key) has digest {found}, but the mail's encryption header names {expected}"
+    )]
     OtherLock {
         /// The digest that the stanza names.
         expected: Digest,
@@ -202,13 +219,13 @@ pub enum Error {
         found: String,
     },
     /// An X25519 public key of low order: whatever is sealed to it, anybody can open.
-    #[error("{found} is an X25519 key of low order")]
+    #[error("{found} is a weak X25519 key of low order")]
     KeyOfLowOrder {
         /// The bytes, in hexadecimal.
         found: String,
     },
     /// The sender sealed something that does not open to what the terms commit to.
-    #[error("the sealed mail is garbage: {0}")]
+    #[error("the sealed mail does not decrypt to what its sender signed: {0}")]
     Garbage(#[from] MalformedContent),
     /// A mail or a container could not be read.
     #[error("reading: {0}")]
@@ -229,16 +246,16 @@ pub enum MalformedContent {
     #[error("{0}")]
     Lock(lock::Error),
     /// The file key from the lock does not authenticate the age header.
-    #[error("the age header's MAC does not verify under the key in the lock")]
+    #[error("the age header's MAC does not verify under the decrypted mail key")]
     HeaderMac,
     /// The payload is changed or cut.
-    #[error("the payload does not decrypt beyond its first {after} bytes")]
+    #[error("the mail's payload does not decrypt beyond its first {after} bytes")]
     Payload {
         /// How many bytes of plaintext came before.
         after: u64,
     },
     /// The plaintext is too short to hold the salt.
-    #[error("the plaintext has {found} bytes, and its salt alone has {expected}")]
+    #[error("the decrypted mail has {found} bytes, too few for its salt of {expected} bytes")]
     NoSalt {
         /// The length of a salt.
         expected: u64,
@@ -246,7 +263,7 @@ pub enum MalformedContent {
         found: u64,
     },
     /// The plaintext is not the one that the terms commit to.
-    #[error("the terms commit to content {committed}, and the mail opens to {found}")]
+    #[error("the mail's terms state the content hash {committed}, but the decrypted mail has {found}")]
     Content {
         /// The terms' commitment.
         committed: Digest,

@@ -79,7 +79,7 @@ pub enum Error {
         found: String,
     },
     /// No point of the curve has this x coordinate.
-    #[error("{found} is no point of the curve, so no {what}")]
+    #[error("{found} is not a point on the BLS curve, so it is not a valid {what}")]
     OffCurve {
         /// What was to be read.
         what: &'static str,
@@ -87,7 +87,7 @@ pub enum Error {
         found: String,
     },
     /// The point lies on the curve, but outside the subgroup of prime order.
-    #[error("{found} lies outside the prime-order subgroup, so it is no {what}")]
+    #[error("{found} lies outside the curve's prime-order subgroup, so it is not a valid {what}")]
     OffSubgroup {
         /// What was to be read.
         what: &'static str,
@@ -95,16 +95,16 @@ pub enum Error {
         found: String,
     },
     /// The identity: as a key it would accept anything, as a signature it says nothing.
-    #[error("the identity point is no {what}")]
+    #[error("the identity point of the curve (infinity) is not a valid {what}")]
     Identity {
         /// What was to be read.
         what: &'static str,
     },
     /// The scalar is zero, or not below the order of the group. (Its value is secret, and not shown.)
-    #[error("a key share is a number from 1 to the group's order - 1")]
+    #[error("a key share must be a nonzero number below the order of the curve's group")]
     Scalar,
     /// A threshold of zero, or above the number of members, or more members than indices.
-    #[error("{q} of {n} is no threshold: it takes 1 <= q <= n <= {}", u16::MAX)]
+    #[error("{q} of {n} is not a valid signing threshold: q of n requires 1 <= q <= n <= {}", u16::MAX)]
     Threshold {
         /// Shares that make a token.
         q: usize,
@@ -112,7 +112,7 @@ pub enum Error {
         n: usize,
     },
     /// Too few shares for a token.
-    #[error("a token takes {needed} shares, and there are {got}")]
+    #[error("a threshold signature (token) requires {needed} shares, but there are only {got}")]
     NotEnough {
         /// The threshold.
         needed: usize,
@@ -120,13 +120,15 @@ pub enum Error {
         got: usize,
     },
     /// Two shares claim the same member.
-    #[error("two shares of the member with index {index}")]
+    #[error("the member with index {index} has contributed two shares")]
     DuplicateIndex {
         /// The index, counted from 0.
         index: u16,
     },
     /// New shares come from just as many dealings as old shares make a token.
-    #[error("new shares require {needed} dealings of old shares, and there are only {got}")]
+    #[error(
+        "resharing the key requires contributions (dealings) from {needed} old shares, but there are only {got}"
+    )]
     Dealings {
         /// The old threshold.
         needed: usize,
@@ -134,13 +136,13 @@ pub enum Error {
         got: usize,
     },
     /// What was dealt is not the share that its dealer has.
-    #[error("the member with index {index} dealt something else than its share")]
+    #[error("the member with index {index} reshared a value that is not its key share")]
     WrongConstant {
         /// The dealer's old index, counted from 0.
         index: u16,
     },
     /// The share is not its member's signature on this message.
-    #[error("the share is not a signature on ({message}) under the share key {key}")]
+    #[error("the signature share on ({message}) does not verify under the member's share key {key}")]
     WrongShare {
         /// The message that it was to sign.
         message: Message,
@@ -148,7 +150,7 @@ pub enum Error {
         key: String,
     },
     /// The token is not the cluster's signature on this message.
-    #[error("the token is not a signature on ({message}) under the cluster's key {key}")]
+    #[error("the token (threshold signature) on ({message}) does not verify under the cluster's key {key}")]
     WrongToken {
         /// The message that it was to sign.
         message: Message,

@@ -171,12 +171,17 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
     };
     let changes: Vec<Rule> = vec![
         ("a gap", Box::new(|it| entry(it, 1).sequence = 3), Check::Order, "expected entry 2, found entry 3"),
-        ("time", Box::new(|it| entry(it, 1).time = after(10)), Check::Order, "the last entry's"),
-        ("leaf's time", Box::new(|it| entry(it, 0).time = after(10)), Check::Order, "the entry's time"),
-        ("index", Box::new(|it| kept(it, 1).index = 7), Check::Order, "leaf 1, found leaf 7"),
+        ("time", Box::new(|it| entry(it, 1).time = after(10)), Check::Order, "the previous entry's"),
+        ("leaf's time", Box::new(|it| entry(it, 0).time = after(10)), Check::Order, "its log entry's time"),
+        ("index", Box::new(|it| kept(it, 1).index = 7), Check::Order, "record 1, found that for record 7"),
         ("size", Box::new(|it| entry(it, 0).log_size = 5), Check::Tree, "size 4"),
         ("root", Box::new(|it| entry(it, 0).log_root = Digest::of(b"x")), Check::Tree, "root"),
-        ("ballot", Box::new(|it| entry(it, 0).votes[0].leaves[0] ^= 1), Check::Votes, "ballot has root"),
+        (
+            "ballot",
+            Box::new(|it| entry(it, 0).votes[0].leaves[0] ^= 1),
+            Check::Votes,
+            "is signed for the Merkle root",
+        ),
         (
             "votes of another entry",
             Box::new(|it| {
@@ -190,7 +195,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                     .collect();
             }),
             Check::Votes,
-            "found one on 3",
+            "but is for entry 3",
         ),
         (
             "stranger",
@@ -203,7 +208,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 entry(it, 1).votes.sort_by_key(|it| *it.vote.signer());
             }),
             Check::Votes,
-            "it is not a member",
+            "the signer is not a member",
         ),
         (
             "NRO of another",
@@ -225,7 +230,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
             "token of another",
             Box::new(|it| kept(it, 0).token = kept(it, 1).token),
             Check::Token,
-            "the cluster's token for Released",
+            "on the verdict Released does not verify",
         ),
         (
             "token for another verdict",
@@ -234,7 +239,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 kept(it, 0).token = Some(world().token(Verdict::Expired, exchange));
             }),
             Check::Token,
-            "the cluster's token for Released",
+            "on the verdict Released does not verify",
         ),
         (
             "acknowledgement of another leaf",
@@ -244,9 +249,9 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
                 kept(it, 5).acknowledgements[0] = acknowledge(0, &other);
             }),
             Check::Acknowledgements,
-            "expected one of",
+            "expected an acknowledgement of",
         ),
-        ("until", Box::new(|it| header(it).until = 4), Check::End, "it goes to entry 4"),
+        ("until", Box::new(|it| header(it).until = 4), Check::End, "the log extends to entry 4"),
         ("size in the header", Box::new(|it| header(it).size = 7), Check::End, "size 7"),
         (
             "an entry left out",
@@ -283,24 +288,25 @@ fn what_a_whole_cluster_did_wrong_is_found() {
     let late = of(due(), vec![line(1, Verdict::Released, due())]);
     assert!(late.findings.first[0].problem.contains("not before the deadline"), "{:?}", late.findings);
     let early = of(now(), vec![line(1, Verdict::Expired, now())]);
-    assert!(early.findings.first[0].problem.contains("before deadline and grace"), "{:?}", early.findings);
+    assert!(
+        early.findings.first[0].problem.contains("before the deadline's grace period"),
+        "{:?}",
+        early.findings
+    );
 
     let twice = of(now(), vec![line(1, Verdict::Released, now()), line(1, Verdict::Withdrawn, now())]);
     let problems: Vec<&str> = twice.findings.first.iter().map(|it| it.problem.as_str()).collect();
     assert!(
-        problems.iter().any(|it| it.contains("found round 1: it would be decided twice")),
+        problems.iter().any(|it| it.contains("found round 1: the exchange would be decided twice")),
         "{problems:?}"
     );
-    assert!(
-        problems.iter().any(|it| it.contains("a token for Released, and one for Withdrawn")),
-        "{problems:?}"
-    );
+    assert!(problems.iter().any(|it| it.contains("two verdicts, Released and Withdrawn")), "{problems:?}");
     assert!(twice.findings.first.iter().all(|it| it.check == Check::Once && it.mark.index == Some(1)));
 
     let mut third = line(1, Verdict::Refused, now());
     third.leaf.round = Round::new(3).unwrap();
     let gap = of(now(), vec![line(1, Verdict::Refused, now()), third]);
-    assert!(gap.findings.first[0].problem.contains("expected round 2"), "{:?}", gap.findings);
+    assert!(gap.findings.first[0].problem.contains("expected voting round 2"), "{:?}", gap.findings);
 
     let mut forged = line(1, Verdict::Released, now());
     forged.evidence = Some(
@@ -323,10 +329,12 @@ fn another_cluster_view_or_node_is_no_log_of_this_one() {
         verified(&file(&records).unwrap()).unwrap_err()
     };
     let other = with(|it| it.cluster = ClusterId::new([9; 32]));
-    assert!(other.contains("and you trust"), "{other}");
-    assert!(with(|it| it.epoch = 1).contains("up to epoch 0"));
-    assert!(with(|it| it.view = Digest::of(b"another view")).contains("the trusted one of that epoch"));
-    assert!(with(|it| it.node = "server-9".into()).contains("no such member"));
+    assert!(other.contains("but the trust file is for"), "{other}");
+    assert!(with(|it| it.epoch = 1).contains("epochs up to 0"));
+    assert!(
+        with(|it| it.view = Digest::of(b"another view")).contains("the log is from cluster configuration")
+    );
+    assert!(with(|it| it.node = "server-9".into()).contains("which is not a member"));
 }
 
 /// Every number and every byte string in a piece of CBOR, also within byte strings that are one, changed a little: one at a time.

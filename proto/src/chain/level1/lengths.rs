@@ -13,13 +13,13 @@ pub(super) const CONSTRUCTED: u8 = 0x20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::chain) enum Error {
     /// It is not written as DER has it, or not there.
-    #[error("the value at byte {at} has no length in DER")]
+    #[error("the DER value at byte {at} has no valid length")]
     NoLength { at: usize },
     /// The value is longer than what it lies in.
-    #[error("the value at byte {at} has length {length}, and {rest} bytes are left")]
+    #[error("the DER value at byte {at} has length {length}, but only {rest} bytes are left")]
     TooLong { at: usize, length: u64, rest: usize },
     /// Values lie within each other too deeply.
-    #[error("the value at byte {at} lies within more than {MAX_DEPTH} others")]
+    #[error("the DER value at byte {at} is nested more than {MAX_DEPTH} levels deep")]
     TooDeep { at: usize },
 }
 

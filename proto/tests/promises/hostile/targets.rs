@@ -100,7 +100,7 @@ const SIGNED: &[&str] = &[
 const FILES: &[&str] = &[
     " has length ",
     "operator ",
-    "operators can't agree",
+    "approval threshold",
     "servers",
     "lifetime",
     "auditor ",
@@ -132,7 +132,7 @@ const FILES: &[&str] = &[
     "the trust file",
     "the token",
     "a token",
-    "no token",
+    "valid token",
     "the proof",
     "misconduct: ",
     "the disclosed lock",
@@ -145,10 +145,10 @@ const AUDITED: &[&str] = &[
     "the node's name",
     "the log's",
     "the log before",
-    "the ballot has",
-    "the statements are",
+    "a vote's bitmap",
+    "the signed statements",
     "the frontier",
-    "a tree of",
+    "Merkle tree of",
     "the token",
     "the acknowledgements",
     "the file's digest",
@@ -482,7 +482,7 @@ fn what_an_auditor_reads() {
             .seed(whole)
             .places(&[
                 "in record ",
-                "it is of ",
+                "the log of cluster ",
                 "the log is from ",
                 "order: ",
                 "tree: ",
@@ -549,7 +549,7 @@ fn what_a_sealed_mail_is_made_of() {
     };
     let places: &[&str] = &[
         "a sealed mail begins",
-        "the container",
+        "the sealed mail",
         "the body",
         "the age header",
         "the stanza",
@@ -557,7 +557,7 @@ fn what_a_sealed_mail_is_made_of() {
         "the digest of a lock",
         "the mail is sealed for",
         "the lock",
-        "sealed mail is garbage",
+        "what its sender signed",
     ];
     let inspected = |name, exchange: &crate::world::Exchange, protocol| {
         let id = exchange.nro.payload().terms.exchange();
@@ -703,7 +703,8 @@ fn what_proves_that_a_leaf_is_in_a_log() {
     let leaf = leaves[4];
     let mut frontier = Frontier::new();
     leaves.iter().for_each(|leaf| drop(frontier.push(*leaf)));
-    let places: &[&str] = &["a tree of", "the path", "there is no leaf", "an empty tree", "the frontier"];
+    let places: &[&str] =
+        &["Merkle tree of", "the Merkle", "there is no leaf", "an empty tree", "the frontier"];
     run(vec![
         Target::new("inclusion-proof", move |bytes| {
             let (numbers, path) = numbers(bytes);

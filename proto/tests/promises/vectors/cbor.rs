@@ -145,7 +145,13 @@ fn cbor_is_read_as_in_the_vectors() {
         "9bffffffffffffffff",
         "the array has length 18446744073709551615",
     );
-    invalid("trailing", "A byte after the end.", "uint", "0000", "1 bytes trail behind the end at 1");
+    invalid(
+        "trailing",
+        "A byte after the end.",
+        "uint",
+        "0000",
+        "1 trailing bytes follow the CBOR item that ends at 1",
+    );
     invalid(
         "uint-negative",
         "A negative number.",
@@ -178,7 +184,7 @@ fn cbor_is_read_as_in_the_vectors() {
     invalid("text-surrogate", "Half of a pair, encoded.", "text", "63eda080", "UTF-8 text expected at 0");
     invalid("tag-other", "Another tag.", "tag 18", "d3", "the CBOR tag is 19, expected 18");
     invalid("tag-missing", "No tag.", "tag 18", "80", "a tag expected at 0, found an array");
-    invalid("map-duplicate", "A key twice.", "map of 0 and 1", "a200070008", "key 0 stands twice");
+    invalid("map-duplicate", "A key twice.", "map of 0 and 1", "a200070008", "key 0 appears twice");
     invalid(
         "map-unordered",
         "Keys out of order.",

@@ -125,7 +125,7 @@ fn ceremonies_go_as_in_the_vectors() {
                     "participants-few".into(),
                     3,
                     list(&[0, 1, 2]),
-                    "3 members take part, and it takes 4".into(),
+                    "3 members take part in the DKG, but 4".into(),
                 ),
                 (
                     "participants-64".into(),
@@ -137,10 +137,15 @@ fn ceremonies_go_as_in_the_vectors() {
                     "participants-4".into(),
                     3,
                     list(&[0, 1, 2, 4]),
-                    "participant 4 is none of the 4 members".into(),
+                    "participant 4 is not one of the 4 members".into(),
                 ),
                 ("attempt-0".into(), 2, Item::Uint(0), "the attempt is 0, expected 1 to 4294967295".into()),
-                ("attempt-101".into(), 2, Item::Uint(101), "attempt 101 can't begin, the next is 1".into()),
+                (
+                    "attempt-101".into(),
+                    2,
+                    Item::Uint(101),
+                    "DKG attempt 101 can't begin: the next attempt is number 1".into(),
+                ),
             ],
         ),
         (
@@ -148,9 +153,19 @@ fn ceremonies_go_as_in_the_vectors() {
             "join-",
             vec![
                 short(3, "the digest of the begin"),
-                ("proposal-other".into(), 1, bytes([9; 32]), "the message is about proposal 0909".into()),
-                ("attempt-other".into(), 2, Item::Uint(2), "the message is of attempt 2".into()),
-                ("begin-other".into(), 3, bytes([9; 32]), "of an attempt that began with 0909".into()),
+                (
+                    "proposal-other".into(),
+                    1,
+                    bytes([9; 32]),
+                    "the DKG message is for cluster proposal 0909".into(),
+                ),
+                ("attempt-other".into(), 2, Item::Uint(2), "the DKG message is for attempt 2".into()),
+                (
+                    "begin-other".into(),
+                    3,
+                    bytes([9; 32]),
+                    "for an attempt with the start message 0909".into(),
+                ),
                 ("key-zero".into(), 4, bytes([0; 32]), "X25519 key".into()),
                 ("key-large".into(), 4, bytes([0xff; 32]), "X25519 key".into()),
                 short(4, "the one-time key"),
@@ -170,14 +185,14 @@ fn ceremonies_go_as_in_the_vectors() {
                     "commitment-identity".into(),
                     4,
                     identity_points(6),
-                    "the identity point is no dealing's commitment".into(),
+                    "the identity point of the curve (infinity) is not a valid dealing's commitment".into(),
                 ),
                 ("rows-none".into(), 5, Item::Array(vec![]), "the rows has length 0".into()),
                 (
                     "rows-three".into(),
                     5,
                     Item::Array(vec![bytes([0; 144]); 3]),
-                    "has 3 rows for 4 participants".into(),
+                    "has 3 encrypted shares (rows) for 4 participants".into(),
                 ),
                 (
                     "rows-65".into(),
@@ -199,15 +214,30 @@ fn ceremonies_go_as_in_the_vectors() {
             vec![
                 short(4, "the digest of the dealings"),
                 ("complaints-unsorted".into(), 5, list(&[1, 0]), "the complaints is 0 after [1]".into()),
-                ("complaint-3".into(), 5, list(&[3]), "complains about dealing 3, and there are 3".into()),
+                (
+                    "complaint-3".into(),
+                    5,
+                    list(&[3]),
+                    "complains about DKG contribution (dealing) number 3, but there are only 3".into(),
+                ),
             ],
         ),
         (
             Kind::Opening,
             "opening-",
             vec![
-                ("dealing-other".into(), 4, bytes([9; 32]), "opens a row of 0909".into()),
-                ("reader-2".into(), 5, Item::Uint(2), "opens the row of member 2, who is not among".into()),
+                (
+                    "dealing-other".into(),
+                    4,
+                    bytes([9; 32]),
+                    "reveals a share (row) of the DKG contribution 0909".into(),
+                ),
+                (
+                    "reader-2".into(),
+                    5,
+                    Item::Uint(2),
+                    "reveals the share (row) of member 2, who is not among".into(),
+                ),
                 ("reader-64".into(), 5, Item::Uint(64), "the row's reader is 64, expected 0 to 63".into()),
                 ("row-empty".into(), 6, bytes([]), "a row has 32 bytes, not 0".into()),
                 ("row-large".into(), 6, bytes([0xff; 96]), "is not a canonical encoding of a row".into()),
@@ -254,10 +284,10 @@ fn ceremonies_go_as_in_the_vectors() {
     made.invalid(
         "join-twice",
         "The same again.",
-        "the join of server-2 is there already",
+        "the DKG message (join) of server-2 is a duplicate",
         at(place + 1)(message),
     );
-    made.invalid("join-before-begin", "No attempt has begun.", "the running one is 0", at(0)(message));
+    made.invalid("join-before-begin", "No attempt has begun.", "the running attempt is 0", at(0)(message));
     let (dealing, message) = first(&log, Kind::Dealing);
     made.invalid(
         "dealing-early",
@@ -279,15 +309,20 @@ fn ceremonies_go_as_in_the_vectors() {
     made.invalid(
         "begin-once-the-key-is-fixed",
         "The set is signed.",
-        "the key of attempt 1 is fixed",
+        "DKG attempt 1 has already determined the cluster's key",
         at(fixed)(&begin),
     );
-    made.invalid("begin-after-the-end", "The key is made.", "the key is made", at(log.len())(&begin));
+    made.invalid(
+        "begin-after-the-end",
+        "The key is made.",
+        "the cluster's key is already generated",
+        at(log.len())(&begin),
+    );
     let stranger = sign(after(&log[..1]).begin(vec![0, 1, 2, 3]), &world.members[0]);
     made.invalid(
         "begin-by-member",
         "A member is no operator.",
-        "none of the proposal's 2 operators",
+        "not one of the proposal's 2 operators",
         at(1)(&stranger),
     );
 

@@ -111,7 +111,12 @@ fn leaf_swaps(world: &World, certificate: &Item) -> Vec<Fault> {
     let leaf = world.leaf(Verdict::Released);
     let swap = |name, meaning, leaf: Leaf| {
         let changed = certificate.with(0, bytes(leaf.to_bytes()));
-        fault(name, meaning, "vote 0 is not for this leaf: the path leads to root", changed.encode())
+        fault(
+            name,
+            meaning,
+            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
+            changed.encode(),
+        )
     };
     vec![
         swap("leaf-refused", "Votes for another verdict.", Leaf { verdict: Verdict::Refused, ..leaf }),
@@ -140,7 +145,7 @@ fn changed_lists(world: &World, certificate: &Item) -> Vec<Fault> {
     let only = |members: &[usize]| world.certificate(leaf, members).to_bytes();
     vec![
         list("no-votes", "Nobody voted.", "the votes has length 0, expected one or more", &Vec::clear),
-        fault("two-votes", "One too few.", "2 votes, and it takes 3", only(&[0, 3])),
+        fault("two-votes", "One too few.", "2 votes, but a quorum certificate requires 3", only(&[0, 3])),
         list("votes-unordered", "Votes out of order.", "vote 1 is by", &|votes| votes.swap(0, 1)),
         list("duplicated", "One member's vote twice.", "which does not come after", &|votes| {
             votes[2] = votes[1].clone();
@@ -177,19 +182,19 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
         fault(
             "epoch",
             "Given in another epoch.",
-            "vote 0 was given in epoch 1, expected 0",
+            "vote 0 was cast in epoch 1, expected 0",
             with(&|vote| vote.epoch = 1),
         ),
         fault(
             "ballot",
             "Its ballot does not hold the leaf.",
-            "vote 0 is not for this leaf: the path leads to root",
+            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
             with(&ballot(Digest::of(b"other"))),
         ),
         fault(
             "log-only",
             "The leaf stands in the log, whose root was signed, but not in the ballot: an abstention.",
-            "vote 0 is not for this leaf: the path leads to root",
+            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
             with(&|vote| {
                 (vote.log_root, vote.ballot) = (vote.ballot, Digest::of(b"ballot without the leaf"))
             }),
@@ -201,7 +206,7 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
     let (vote, proof) = world.vote(2, &leaf, |_| {});
     let by_stranger = Signed::sign(*vote.payload(), key_id(&stranger.verifying_key()), &stranger);
     votes.push((by_stranger, proof.clone()));
-    let error = "who is no member in epoch 0";
+    let error = "which is not a member in epoch 0";
     found.push(fault("stranger", "By nobody in the view.", error, Certificate::new(leaf, votes).to_bytes()));
 
     // In a member's name, by another key.
@@ -251,7 +256,7 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
             "An entry's typ.",
             16,
             text("application/vnd.fairpost.entry+cose"),
-            "vote 0: this is of type",
+            "vote 0: the signed object is of type",
         ),
         ("kid-short", "31 bytes.", 4, bytes([1; 31]), "vote 0: malformed: kid has length 31"),
     ] {
@@ -322,7 +327,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "index",
             "Another place in the ballot.",
-            "vote 0 is not for this leaf: the path leads to root",
+            "vote 0 does not cover this verdict record: the Merkle proof yields the root",
             proof(&|proof| {
                 proof[1] = Item::Uint(0);
             }),
@@ -330,7 +335,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "index-beyond",
             "No place in the ballot.",
-            "there is no leaf 2 in a tree of 2 leaves",
+            "there is no leaf 2 in a Merkle tree of 2 leaves",
             proof(&|proof| {
                 proof[1] = Item::Uint(2);
             }),
@@ -338,7 +343,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "size-large",
             "A tree of 2^64 - 1 leaves.",
-            "a tree of 18446744073709551615 leaves is too large",
+            "a Merkle tree of 18446744073709551615 leaves is too large",
             proof(&|proof| {
                 proof[0] = Item::Uint(u64::MAX);
             }),
@@ -346,7 +351,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "path-empty",
             "No path.",
-            "the path has 0 hashes, and the proof needs 1",
+            "the Merkle proof has 0 hashes, expected 1",
             proof(&|proof| {
                 proof[2].items().clear();
             }),
@@ -354,7 +359,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "path-long",
             "A hash too many.",
-            "the path has 2 hashes, and the proof needs 1",
+            "the Merkle proof has 2 hashes, expected 1",
             proof(&|proof| {
                 proof[2].items().push(bytes([1; 32]));
             }),

@@ -75,7 +75,7 @@ fn changes_are_approved_as_in_the_vectors() {
     let lost = Change::after_loss(&world().trust, next(), expires(), after(60)).unwrap();
     made.valid("lost", "Too few servers are left.", read(&approved_change(lost, &OPERATORS)));
     for (name, operators, found) in [("one-of-two", &OPERATORS[..1], 1), ("nobody", &[], 0)] {
-        let error = format!("{found} approve the change, and it takes 2");
+        let error = format!("has only {found} approvals, but 2");
         let few = approved_change(change(), operators).to_bytes();
         made.invalid(name, "Too few agreed.", &error, fields(&few));
     }
@@ -112,7 +112,10 @@ fn changes_are_approved_as_in_the_vectors() {
             fault(
                 "member",
                 "Where there are operators, members are not asked.",
-                &format!("{} is none of the 2 who may approve a change", key_id(&member.verifying_key())),
+                &format!(
+                    "{} is not one of the 2 keys that may approve a configuration change",
+                    key_id(&member.verifying_key())
+                ),
                 with(&three.map(|(_, approval)| approval)),
             ),
             fault(
@@ -156,10 +159,22 @@ fn changes_are_approved_as_in_the_vectors() {
     let values = faults::values(
         &inner,
         vec![
-            ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "the change is of cluster 0909"),
-            ("view-other", "Another view.", 2, bytes([9; 32]), "the change is to end view 0909"),
+            (
+                "cluster-other",
+                "Another cluster.",
+                1,
+                bytes([9; 32]),
+                "the configuration change is for cluster 0909",
+            ),
+            ("view-other", "Another view.", 2, bytes([9; 32]), "the change replaces the configuration 0909"),
             ("epoch-0", "The genesis follows nothing.", 3, Item::Uint(0), "the next epoch is 0"),
-            ("epoch-2", "Not the next epoch.", 3, Item::Uint(2), "does not have as its epoch 1"),
+            (
+                "epoch-2",
+                "Not the next epoch.",
+                3,
+                Item::Uint(2),
+                "is not this cluster's configuration in epoch 1",
+            ),
             (
                 "loss-large",
                 "A loss after the year 9999.",
@@ -179,15 +194,21 @@ fn changes_are_approved_as_in_the_vectors() {
                 "Two of four members stay.",
                 5,
                 bytes(alone.encode()),
-                "2 of the old members stay, and it takes 3",
+                "2 of the old members stay after the change, but 3",
             ),
-            ("renamed", "Another name.", 5, bytes(named.encode()), "the change calls the cluster \"other\""),
+            (
+                "renamed",
+                "Another name.",
+                5,
+                bytes(named.encode()),
+                "the configuration change renames the cluster to \"other\"",
+            ),
             (
                 "faults-2",
                 "Four can't stand two.",
                 5,
                 bytes(proposal.with(3, Item::Uint(2)).encode()),
-                "4 servers can't stand 2 compromised ones",
+                "4 servers can't tolerate 2 compromised ones",
             ),
         ],
     );
@@ -202,7 +223,7 @@ fn changes_are_approved_as_in_the_vectors() {
     made.faults("approval-", put(opened.faults()), fields);
     made.faults("approval-payload-", put(opened.payload_faults()), fields);
     let vote = world().vote(0, &world().leaf(Verdict::Released), |_| {}).0;
-    let error = "this is of type \"application/vnd.fairpost.vote+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid(
         "vote-as-approval",
         "A vote approves nothing.",

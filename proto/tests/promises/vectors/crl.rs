@@ -79,7 +79,7 @@ fn revocation_lists_count_as_in_the_vectors() {
     for (name, meaning, error, crl) in [
         ("unlisted", "Only others are revoked.", "is not in", own(&list(&[(5, None)]))),
         ("empty", "Nobody is revoked.", "is not in", own(&list(&[]))),
-        ("hold", "The certificate is on hold.", "only on hold", own(&hold)),
+        ("hold", "The certificate is on hold.", "marks the certificate as on hold", own(&hold)),
         (
             "other-issuer",
             "Another authority's list.",
@@ -88,8 +88,8 @@ fn revocation_lists_count_as_in_the_vectors() {
         ),
         ("forged", "Signed with another key.", "is not signed by", signed(&revoked, &parameters, &other.key)),
         ("changed", "A bit of the signature is changed.", "is not signed by", changed),
-        ("trailing", "A byte after the end.", "behind the end", [&whole[..], &[0]].concat()),
-        ("short", "The last byte is missing.", "is cut", whole[..whole.len() - 1].to_vec()),
+        ("trailing", "A byte after the end.", "trailing bytes follow", [&whole[..], &[0]].concat()),
+        ("short", "The last byte is missing.", "is truncated", whole[..whole.len() - 1].to_vec()),
         ("certificate", "A certificate in place of a list.", "malformed", der.clone()),
     ] {
         made.invalid(name, meaning, error, fields(&der, &crl));
@@ -102,7 +102,7 @@ fn revocation_lists_count_as_in_the_vectors() {
     });
 
     let large = ca.anchor().check_revoked(certificate, &[0x30; 65_536]).unwrap_err();
-    assert!(large.to_string().contains("has 65536 bytes, and may have 65535"), "{large}");
+    assert!(large.to_string().contains("has 65536 bytes, but the limit is 65535"), "{large}");
 
     // In a revocation it takes the place of all approvals; and the key may be of any kind that signs certificates.
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();

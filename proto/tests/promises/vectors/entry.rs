@@ -81,20 +81,25 @@ fn entries_are_taken_as_in_the_vectors() {
                 "Signed for another batch.",
                 7,
                 bytes([9; 32]),
-                "but the head was signed for 0909",
+                "but the log entry's header was signed for 0909",
             ),
         ],
     );
     opened.resign(&mut values);
     made.faults("head-", put(values), fields);
     let swapped = item.with(1, bytes(&all)).encode();
-    made.invalid("batch-swapped", "Another batch.", "but the head was signed for", fields(&swapped));
+    made.invalid(
+        "batch-swapped",
+        "Another batch.",
+        "but the log entry's header was signed for",
+        fields(&swapped),
+    );
 
     let batch = Item::decode(&one);
     let mut batches = vec![
         fault("empty", "No command.", "the batch has length 0, expected one or more", vec![0x80]),
         fault("1025", "Too many commands.", "the batch has length 1025", vec![0x99, 0x04, 0x01]),
-        fault("trailing", "A byte after the end.", "1 bytes trail behind", [&one[..], &[0]].concat()),
+        fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&one[..], &[0]].concat()),
     ];
     let first = batch.clone().items()[0].clone();
     let mut commands = faults::encoding(&first);
@@ -218,7 +223,7 @@ fn grants_count_as_in_the_vectors() {
     opened.resign(&mut values);
     made.faults("", values, fields);
     let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
-    let error = "this is of type \"application/vnd.fairpost.vote+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid("vote-as-grant", "A vote lets nobody lead.", error, fields(vote.bytes()));
     let forged = Signed::sign(grant, key_id(&voter.verifying_key()), &world.members[1]);
     let error = "the signature on this application/vnd.fairpost.grant+cose is not by key";
@@ -251,8 +256,20 @@ fn suspicions_count_as_in_the_vectors() {
     let mut values = faults::values(
         &opened.payload,
         vec![
-            ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "the suspicion is for cluster 0909"),
-            ("epoch-other", "Another view.", 2, Item::Uint(1), "the suspicion is for epoch 1, expected 0"),
+            (
+                "cluster-other",
+                "Another cluster.",
+                1,
+                bytes([9; 32]),
+                "the complaint about the leader is for cluster 0909",
+            ),
+            (
+                "epoch-other",
+                "Another view.",
+                2,
+                Item::Uint(1),
+                "the complaint about the leader is for epoch 1, expected 0",
+            ),
             ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
             ("suspect-stranger", "No member is suspected.", 4, bytes([9; 32]), "the suspect has key 0909"),
             ("suspect-short", "31 bytes.", 4, bytes([9; 31]), "the suspect's key id has length 31"),
@@ -263,7 +280,7 @@ fn suspicions_count_as_in_the_vectors() {
     made.faults("", values, fields);
     let grant = Grant { cluster: world.cluster(), epoch: 0, term: 7, candidate: suspect };
     let grant = Signed::sign(grant, key_id(&author.verifying_key()), author);
-    let error = "this is of type \"application/vnd.fairpost.grant+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.grant+cose\"";
     made.invalid("grant-as-suspicion", "A grant suspects nobody.", error, fields(grant.bytes()));
     let forged = Signed::sign(suspicion, key_id(&author.verifying_key()), &world.members[2]);
     let error = "the signature on this application/vnd.fairpost.suspicion+cose is not by key";
@@ -297,7 +314,7 @@ fn bindings_are_believed_as_in_the_vectors() {
     let mut values = faults::values(
         &opened.payload,
         vec![
-            ("key-other", "Another TLS key.", 1, bytes([9; 32]), "the binding is for TLS key 0909"),
+            ("key-other", "Another TLS key.", 1, bytes([9; 32]), "(binding) is for TLS key 0909"),
             ("key-short", "31 bytes.", 1, bytes([9; 31]), "the TLS key's digest has length 31"),
             (
                 "created-late",
@@ -311,7 +328,7 @@ fn bindings_are_believed_as_in_the_vectors() {
     opened.resign(&mut values);
     made.faults("", values, fields);
     let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
-    let error = "this is of type \"application/vnd.fairpost.vote+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid("vote-as-binding", "A vote binds nothing.", error, fields(vote.bytes()));
     made.keep("binding.json", |vector| {
         let binding = Signed::<Binding>::parse(&field(vector, "binding")).map_err(show)?;

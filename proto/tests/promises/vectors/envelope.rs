@@ -151,7 +151,7 @@ impl Envelope {
                 "the bytes end at",
                 good[..good.len() - 1].to_vec(),
             ),
-            fault("trailing", "A byte after the end.", "1 bytes trail behind", [&good[..], &[0]].concat()),
+            fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&good[..], &[0]].concat()),
             fault("empty", "No bytes at all.", "the bytes end at 0", vec![]),
             fault("unprotected-kid", "A header that is not signed.", "key 396 expected", with(1, kid)),
             fault(
@@ -219,7 +219,7 @@ impl Envelope {
             header(
                 "typ-other",
                 "Another media type.",
-                "this is of type \"application/cose\", expected",
+                "the signed object is of type \"application/cose\", expected",
                 &|to| {
                     *to.at(16) = text("application/cose");
                 },
@@ -227,7 +227,7 @@ impl Envelope {
             header(
                 "typ-upper-case",
                 "Media types are compared byte by byte here.",
-                "this is of type",
+                "the signed object is of type",
                 &|to| {
                     let Item::Text(typ) = to.at(16).clone() else { panic!("typ is no text") };
                     *to.at(16) = text(&typ.to_uppercase());
@@ -262,13 +262,18 @@ impl Envelope {
                         *to.at(33) = list(5);
                     },
                 ),
-                header("chain-repeated", "The certificate twice.", "certificate 1 is that of", &|to| {
-                    *to.at(33) = list(2);
-                }),
+                header(
+                    "chain-repeated",
+                    "The certificate twice.",
+                    "certificate 1 of the chain has the subject",
+                    &|to| {
+                        *to.at(33) = list(2);
+                    },
+                ),
                 header(
                     "chain-empty",
                     "An empty certificate.",
-                    "certificate 0 is no X.509 certificate in DER",
+                    "certificate 0 is not an X.509 certificate in DER",
                     &|to| {
                         *to.at(33) = bytes([]);
                     },

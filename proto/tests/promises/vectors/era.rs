@@ -60,7 +60,7 @@ fn eras_begin_as_in_the_vectors() {
             ("era-large", "Beyond the last.", 3, Item::Uint(1 << 14), "the era is 16384"),
             ("era-other", "It is another member's turn.", 3, Item::Uint(2), "the turn of member 2"),
             ("chosen-behind", "Another has come further.", 4, Item::Uint(0), "begins at entry 7"),
-            ("chosen-none", "There is no such call.", 4, Item::Uint(3), "as far as entry 9"),
+            ("chosen-none", "There is no such call.", 4, Item::Uint(3), "already reached entry 9"),
             ("calls-none", "Nobody calls.", 5, Item::Array(vec![]), "the calls has length 0"),
         ],
     );
@@ -72,7 +72,7 @@ fn eras_begin_as_in_the_vectors() {
     let mut refused = |name, meaning, error, chosen, calls| {
         made.invalid(name, meaning, error, fields(begin(1, chosen, calls).bytes()));
     };
-    refused("two", "Two are too few.", "2 members call", 1, calls(1, &[0, 1]));
+    refused("two", "Two are too few.", "2 members voted to reset", 1, calls(1, &[0, 1]));
     refused("twice", "One member twice.", "does not come after", 1, calls(1, &[0, 1, 1]));
     refused("disorder", "Not in the view's order.", "does not come after", 0, calls(1, &[1, 0, 2]));
     refused("call-other", "Calls for another era.", "number: 2", 1, calls(2, &[0, 1, 2]));

@@ -26,12 +26,12 @@ fn escrows_open_as_in_the_vectors() {
         json!({ "escrow": hex::encode(escrow), "parts": parts, "secret": hex::encode(SECRET) })
     };
     made.valid("two-of-two", "Both operators open it.", fields(&whole, &[&two, &one]));
-    made.invalid("one-of-two", "One operator alone.", "there are those of 1", fields(&whole, &[&one]));
-    made.invalid("twice", "One operator twice.", "there are those of 1", fields(&whole, &[&one, &one]));
+    made.invalid("one-of-two", "One operator alone.", "only 1 were given", fields(&whole, &[&one]));
+    made.invalid("twice", "One operator twice.", "only 1 were given", fields(&whole, &[&one, &one]));
     made.invalid(
         "foreign",
         "A part of another escrow.",
-        "key part 2 is of another",
+        "key part 2 is damaged, or belongs to another",
         fields(&whole, &[&one, &foreign]),
     );
     let changed = |place: usize| {
@@ -39,8 +39,13 @@ fn escrows_open_as_in_the_vectors() {
         bytes[place] ^= 2;
         fields(&bytes, &[&one, &two])
     };
-    made.invalid("member", "It names another member.", "does not open", changed(22));
-    made.invalid("secret", "A bit of the secret is another.", "does not open", changed(whole.len() - 1));
+    made.invalid("member", "It names another member.", "cannot be decrypted", changed(22));
+    made.invalid(
+        "secret",
+        "A bit of the secret is another.",
+        "cannot be decrypted",
+        changed(whole.len() - 1),
+    );
     made.invalid(
         "short",
         "The last byte is missing.",
@@ -62,8 +67,8 @@ fn only_operators_get_a_key_part() {
     let refused = |bytes: &[u8], key| {
         Escrow::parse(bytes).unwrap().part(&world.genesis, key).err().unwrap().to_string()
     };
-    assert!(refused(&bytes, &world.members[1]).contains("is no operator's"));
+    assert!(refused(&bytes, &world.members[1]).contains("does not belong to an operator"));
     let operator = signing_key(0x41);
     bytes[22] ^= 2;
-    assert!(refused(&bytes, &operator).contains("does not open"), "another member's name on it");
+    assert!(refused(&bytes, &operator).contains("cannot be decrypted"), "another member's name on it");
 }

@@ -85,9 +85,21 @@ fn evidence_is_taken_as_in_the_vectors() {
         &opened.payload,
         vec![
             ("exchange-short", "31 bytes.", 1, bytes([1; 31]), "the exchange id has length 31"),
-            ("exchange-other", "Another exchange.", 1, bytes([1; 32]), "receipt: it is for exchange 0101"),
+            (
+                "exchange-other",
+                "Another exchange.",
+                1,
+                bytes([1; 32]),
+                "receipt: it was signed for exchange 0101",
+            ),
             ("nro-short", "31 bytes.", 2, bytes([1; 31]), "the NRO's digest has length 31"),
-            ("nro-other", "Another NRO.", 2, bytes([1; 32]), "receipt: it answers the NRO 0101"),
+            (
+                "nro-other",
+                "Another NRO.",
+                2,
+                bytes([1; 32]),
+                "receipt: it refers to the sender's signed statement (NRO) 0101",
+            ),
         ],
     );
     opened.resign(&mut values);
@@ -141,7 +153,9 @@ fn mixed_up(world: &World, made: &mut Made, nro: &Signed<Nro>) {
     let mut offered = |name: &str, meaning: &str, verdict: Verdict, evidence: &[u8], error: &str| {
         made.invalid(name, meaning, error, command(verdict, nro.bytes(), Some(evidence), now()));
     };
-    let typ = |kind: &str| format!("this is of type \"application/vnd.fairpost.{kind}+cose\", expected");
+    let typ = |kind: &str| {
+        format!("the signed object is of type \"application/vnd.fairpost.{kind}+cose\", expected")
+    };
     let released = Verdict::Released;
     offered("refusal-as-receipt", "A refusal never releases.", released, refusal.bytes(), &typ("refusal"));
     offered(
@@ -182,20 +196,20 @@ fn mixed_up(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         &typ("refusal"),
     );
 
-    let error = "NRO: this is of type \"application/vnd.fairpost.nrr+cose\"";
+    let error = "NRO: the signed object is of type \"application/vnd.fairpost.nrr+cose\"";
     made.invalid(
         "receipt-as-nro",
         "A receipt is no NRO.",
         error,
         command(Verdict::Expired, receipt.bytes(), None, now()),
     );
-    let error = "a command of kind expiry comes with evidence";
+    let error = "a request to record the expiry of a mail is invalid with signed evidence";
     let fields = command(Verdict::Expired, nro.bytes(), Some(receipt.bytes()), now());
     made.invalid("expiry-with-evidence", "An expiry needs none.", error, fields);
     for (verdict, kind) in
         [(Verdict::Released, "receipt"), (Verdict::Withdrawn, "withdrawal"), (Verdict::Refused, "refusal")]
     {
-        let error = format!("a command of kind {kind} comes without evidence");
+        let error = format!("a request to record the {kind} of a mail is invalid without signed evidence");
         let fields = command(verdict, nro.bytes(), None, now());
         made.invalid(&format!("{kind}-missing"), "It takes the evidence.", &error, fields);
     }
@@ -212,7 +226,7 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         "Of another cluster.",
         foreign.bytes(),
         now(),
-        "the terms are for cluster 0909",
+        "the terms of the mail are for cluster 0909",
     );
     let brief = world.nro(|terms| terms.expires = after(299));
     alone("nro-too-brief", "Shorter than the view allows.", brief.bytes(), now(), "would last 299 s");
@@ -224,7 +238,8 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         "Made later than now.",
         nro.bytes(),
         early,
-        "the terms were created at 2026-06-01T12:00:00Z, but it is only 2026-06-01T11:59:49.999Z",
+        "the terms of the mail are dated 2026-06-01T12:00:00Z, which is in the future: the time is \
+         2026-06-01T11:59:49.999Z",
     );
     let payload = nro.payload().clone();
     let stranger = world.impostor.sign(payload.clone());
@@ -243,21 +258,21 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         "It must outlive the exchange.",
         short.bytes(),
         now(),
-        "the sender's certificate ends at 2026-06-05T00:00:00Z, before the terms expire",
+        "the sender's certificate expires at 2026-06-05T00:00:00Z, before the mail's deadline",
     );
     alone(
         "nro-certificate-not-yet",
         "Recorded before the sender's certificate begins, which is valid at the deadline.",
         world.late.sign(payload.clone()).bytes(),
         now(),
-        "is valid from 2026-06-04T00:00:00Z on, and it is 2026-06-01T13:00:00Z",
+        "is not valid before 2026-06-04T00:00:00Z, and the time is 2026-06-01T13:00:00Z",
     );
     alone(
         "nro-certificate-after-deadline",
         "Recorded when the sender's certificate is valid, which it was not at the deadline.",
         world.later.sign(payload).bytes(),
         after(60 * 86_400),
-        "is valid from 2026-07-01T00:00:00Z on, and it is 2026-06-08T12:00:00Z",
+        "is not valid before 2026-07-01T00:00:00Z, and the time is 2026-06-08T12:00:00Z",
     );
     let other = world.nro(|terms| terms.sender.address = world.impostor.address.clone());
     alone(
@@ -274,7 +289,7 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
     made.invalid(
         "nro-anchor-ends-first",
         "The anchor is valid when it is recorded, and over at the deadline.",
-        "was valid until 2026-06-05T00:00:00Z, and it is 2026-06-08T12:00:00Z",
+        "expired at 2026-06-05T00:00:00Z, and the time is 2026-06-08T12:00:00Z",
         fields,
     );
 
@@ -291,9 +306,9 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         error,
     );
     receipts("receipt-by-sender", "Signed by the sender.", world.sender.sign(receipt).bytes(), now(), error);
-    let error = "was valid until 2026-05-01T00:00:00Z, and it is 2026-06-01T13:00:00Z";
+    let error = "expired at 2026-05-01T00:00:00Z, and the time is 2026-06-01T13:00:00Z";
     receipts("receipt-expired", "An expired certificate.", world.expired.sign(receipt).bytes(), now(), error);
-    let error = "is valid from 2026-07-01T00:00:00Z on";
+    let error = "is not valid before 2026-07-01T00:00:00Z";
     receipts(
         "receipt-not-yet",
         "A certificate of the future.",
@@ -301,7 +316,7 @@ fn against_the_rules(world: &World, made: &mut Made, nro: &Signed<Nro>) {
         now(),
         error,
     );
-    let error = "do not lead to trust anchor \"CN=CA\"";
+    let error = "do not chain to trust anchor \"CN=CA\"";
     receipts(
         "receipt-foreign-authority",
         "Issued by one whom the view does not name.",

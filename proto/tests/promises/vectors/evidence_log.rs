@@ -42,17 +42,17 @@ fn evidence_logs() {
     made.invalid(
         "digest",
         "The end names another digest.",
-        "the end says that all before it has digest",
+        "the end record gives the file's digest as",
         fields(&other),
     );
     let other = file_ending(&small, |end| end.log_size = 2);
-    made.invalid("end", "The end says another size.", "end: expected entry 1, size 1", fields(&other));
+    made.invalid("end", "The end says another size.", "end: the log ends at entry 1, size 1", fields(&other));
     let mut spoil = |name: &str, meaning: &str, error: &str, change: &dyn Fn(&mut Vec<Record>)| {
         let mut records = small.clone();
         change(&mut records);
         made.invalid(name, meaning, error, fields(&file(&records).unwrap()));
     };
-    spoil("root", "An entry says another root.", "tree: the leaves make size 1", &|records| {
+    spoil("root", "An entry says another root.", "tree: the log's records give size 1", &|records| {
         if let Record::Entry(entry) = &mut records[1] {
             entry.log_root = Digest::of(b"another");
         }
@@ -62,19 +62,29 @@ fn evidence_logs() {
             entry.votes[0].leaves = vec![0];
         }
     });
-    spoil("token", "The token of another verdict.", "token: expected the cluster's token", &|records| {
-        if let (Record::Entry(entry), rest) = records[1..].split_first_mut().unwrap()
-            && let Record::Kept(kept) = &mut rest[0]
-        {
-            let exchange = entry.leaves[0].exchange;
-            kept.token = Some(crate::world::world().token(Verdict::Expired, exchange));
-        }
-    });
-    spoil("evidence", "The receipt is missing.", "statements: the leaf names NRO", &|records| {
-        if let Record::Kept(kept) = &mut records[2] {
-            kept.evidence = None;
-        }
-    });
+    spoil(
+        "token",
+        "The token of another verdict.",
+        "token: the cluster's threshold signature on the verdict",
+        &|records| {
+            if let (Record::Entry(entry), rest) = records[1..].split_first_mut().unwrap()
+                && let Record::Kept(kept) = &mut rest[0]
+            {
+                let exchange = entry.leaves[0].exchange;
+                kept.token = Some(crate::world::world().token(Verdict::Expired, exchange));
+            }
+        },
+    );
+    spoil(
+        "evidence",
+        "The receipt is missing.",
+        "statements: the quorum voted on the sender's statement (NRO)",
+        &|records| {
+            if let Record::Kept(kept) = &mut records[2] {
+                kept.evidence = None;
+            }
+        },
+    );
     spoil("sequence", "An entry is missing.", "order: expected entry 1, found entry 2", &|records| {
         if let Record::Entry(entry) = &mut records[1] {
             entry.sequence = 2;
@@ -90,7 +100,7 @@ fn evidence_logs() {
     let mut book = Logbook::new();
     book.entry(now(), vec![line(1, Verdict::Released, now()), line(1, Verdict::Withdrawn, now())]);
     let twice = "An exchange that all decided twice.";
-    made.invalid("twice", twice, "once: expected round 2", fields(&file(&book.records).unwrap()));
+    made.invalid("twice", twice, "once: expected voting round 2", fields(&file(&book.records).unwrap()));
 
     made.keep("evidence_log.json", |vector| {
         let bytes = field(vector, "log");

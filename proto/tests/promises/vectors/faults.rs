@@ -38,7 +38,7 @@ pub(super) fn encoding(map: &Item) -> Vec<Fault> {
     vec![
         fault("empty", "No bytes at all.", "the bytes end at 0, where 1 more are needed", vec![]),
         fault("truncated", "The last byte is missing.", "the bytes end at", good[..good.len() - 1].to_vec()),
-        fault("trailing", "A byte after the end.", "1 bytes trail behind", [&good[..], &[0]].concat()),
+        fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&good[..], &[0]].concat()),
         fault(
             "long-head",
             "The map's length takes a byte more than it needs.",
@@ -66,13 +66,13 @@ pub(super) fn encoding(map: &Item) -> Vec<Fault> {
         fault(
             "duplicate-key",
             "The first key stands twice.",
-            &format!("key {first} stands twice"),
+            &format!("key {first} appears twice"),
             changed(&|entries| entries.insert(1, entries[0].clone())),
         ),
         fault(
             "duplicate-last-key",
             "The last key stands twice.",
-            &format!("key {} stands twice", integer(&entries[count - 1].0)),
+            &format!("key {} appears twice", integer(&entries[count - 1].0)),
             changed(&|entries| entries.push(entries[count - 1].clone())),
         ),
         fault(

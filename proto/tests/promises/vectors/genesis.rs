@@ -53,7 +53,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
             *view.at(2).items()[2].at(2) = key;
         },
     );
-    change("members-none", "No members.", "a cluster has 1 to 64 servers, not 0", &|view| {
+    change("members-none", "No members.", "a cluster must have 1 to 64 servers, not 0", &|view| {
         view.at(2).items().clear();
     });
     change("members-65", "Too many members.", "the members has length 65", &|view| {
@@ -63,7 +63,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "members-3",
         "Three can't stand a fault.",
-        "3 servers can't stand 1 compromised ones: that takes at least 4",
+        "3 servers can't tolerate 1 compromised ones: that requires at least 4",
         &|view| {
             view.at(2).items().pop();
         },
@@ -71,12 +71,12 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "faults-2",
         "Four can't stand two faults.",
-        "4 servers can't stand 2 compromised ones: that takes at least 7",
+        "4 servers can't tolerate 2 compromised ones: that requires at least 7",
         &|view| {
             *view.at(3) = Item::Uint(2);
         },
     );
-    change("faults-greatest", "2^64 - 1 faults.", "4 servers can't stand", &|view| {
+    change("faults-greatest", "2^64 - 1 faults.", "4 servers can't tolerate", &|view| {
         *view.at(3) = Item::Uint(u64::MAX)
     });
     change(
@@ -144,7 +144,9 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
             view.at(4).items().push(point);
         },
     );
-    change("commitment-empty", "No points.", "0 of 0 is no threshold", &|view| view.at(4).items().clear());
+    change("commitment-empty", "No points.", "0 of 0 is not a valid signing threshold", &|view| {
+        view.at(4).items().clear()
+    });
     change("commitment-point-short", "47 bytes.", "a point of the commitment has length 47", &|view| {
         view.at(4).items()[0] = bytes([0x80; 47]);
     });
@@ -153,15 +155,15 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
             "identity",
             "The identity for a key: every signature would hold.",
             IDENTITY,
-            "the identity point is no commitment",
+            "the identity point of the curve (infinity) is not a valid commitment",
         ),
         (
             "off-subgroup",
             "Outside the prime-order subgroup.",
             OFF_SUBGROUP,
-            "outside the prime-order subgroup",
+            "outside the curve's prime-order subgroup",
         ),
-        ("off-curve", "Not on the curve.", OFF_CURVE, "is no point of the curve"),
+        ("off-curve", "Not on the curve.", OFF_CURVE, "is not a point on the BLS curve"),
         ("not-reduced", "Not canonical.", NOT_REDUCED, "is not a canonical encoding"),
     ] {
         for place in [0, 2] {
@@ -170,12 +172,22 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
             });
         }
     }
-    change("operators-too-few", "Three of two must agree.", "3 of 2 operators can't agree", &|view| {
-        *view.at(6) = Item::Uint(3);
-    });
-    change("operators-none-agree", "None of two must agree.", "0 of 2 operators can't agree", &|view| {
-        *view.at(6) = Item::Uint(0);
-    });
+    change(
+        "operators-too-few",
+        "Three of two must agree.",
+        "3 of 2 operators is not a valid approval threshold",
+        &|view| {
+            *view.at(6) = Item::Uint(3);
+        },
+    );
+    change(
+        "operators-none-agree",
+        "None of two must agree.",
+        "0 of 2 operators is not a valid approval threshold",
+        &|view| {
+            *view.at(6) = Item::Uint(0);
+        },
+    );
     let error = "is listed twice";
     change("operator-twice", "One operator twice, who would count as two.", error, &|view| {
         let key = view.at(5).items()[0].clone();
@@ -194,7 +206,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "anchor-signer",
         "A person's certificate for an anchor.",
-        "trust anchor 0: certificate 0 is not that of a certificate authority",
+        "trust anchor 0: certificate 0 is not a CA certificate",
         &|view| {
             view.at(7).items()[0] = bytes(world().sender.certificate());
         },
@@ -202,7 +214,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     change(
         "anchor-empty",
         "No certificate.",
-        "trust anchor 0: certificate 0 is no X.509 certificate",
+        "trust anchor 0: certificate 0 is not an X.509 certificate",
         &|view| {
             view.at(7).items()[0] = bytes([]);
         },
@@ -220,7 +232,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
         parameter(
             3,
             299,
-            "the shortest lifetime, 300 s, is longer than the longest, 299 s",
+            "the shortest lifetime of a mail, 300 s, is longer than the longest, 299 s",
             "lifetimes-crossed",
         ),
         parameter(4, 0, "the feature level is 0, expected 1 to 65535", "level-0"),
@@ -230,7 +242,8 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
         parameter(
             5,
             7_776_029,
-            "signed bytes are to be kept for 7776029 s, expected at least the longest lifetime and the grace, 7776030 s",
+            "the retention period is 7776029 s, but must be at least the longest mail lifetime plus the grace period, \
+             7776030 s",
             "retention-short",
         ),
     ]);

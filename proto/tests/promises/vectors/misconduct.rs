@@ -106,26 +106,31 @@ fn servers_are_convicted_as_in_the_vectors() {
     };
     let two = |leaf| voted(world, 2, leaf, |_| {});
     let act = leaves(one(released), two(withdrawn));
-    innocent("two-members", "Two members may differ.", "misconduct: one statement is by", act);
+    innocent(
+        "two-members",
+        "Two members may differ.",
+        "misconduct: the two messages have different signers",
+        act,
+    );
     let next = Leaf { round: Round::new(2).unwrap(), ..withdrawn };
     let act = leaves(one(released), one(next));
     innocent("other-round", "Another round.", "round 1, the other about exchange", act);
     let act = leaves(one(released), one(Leaf { exchange: world.cmp1.id(), ..withdrawn }));
-    innocent("other-exchange", "Another exchange.", "one statement is about exchange", act);
+    innocent("other-exchange", "Another exchange.", "one is about exchange", act);
     let again = voted(world, 1, released, |vote| vote.number = 4);
     let act = leaves(one(released), again);
-    innocent("same-leaf", "Twice for one leaf.", "both statements are for Released at", act);
+    innocent("same-leaf", "Twice for one leaf.", "both are for Released at", act);
     innocent(
         "same-vote",
         "One vote, twice.",
-        "both statements are for Released at",
+        "both are for Released at",
         leaves(one(released), one(released)),
     );
     let borrowed = LeafVote { leaf: withdrawn, ..one(released) };
     innocent(
         "foreign-proof",
         "The vote is for another leaf.",
-        "the vote is not for this leaf",
+        "the vote does not cover this verdict record",
         leaves(one(released), borrowed),
     );
     let act = roots(
@@ -141,19 +146,19 @@ fn servers_are_convicted_as_in_the_vectors() {
         act,
     );
     let act = roots(rooted(world, 1, |_| {}), rooted(world, 1, |vote| vote.number = 4));
-    innocent("same-root", "The same root again.", "both statements are for root", act);
+    innocent("same-root", "The same root again.", "both are for root", act);
     let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.sequence = 6));
-    innocent("next-entry", "The next entry.", "one statement is about entry", act);
+    innocent("next-entry", "The next entry.", "one is about entry", act);
     let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.term = 3));
-    innocent("next-term", "The same place in another term.", "one statement is about entry 5 of term", act);
+    innocent("next-term", "The same place in another term.", "one is about entry 5 of term", act);
     let act =
         Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Released)]));
-    innocent("same-token", "One token, twice.", "both statements are for Released", act);
+    innocent("same-token", "One token, twice.", "both are for Released", act);
     let exchange = world.cmp1.id();
     let other =
         Signature { exchange, verdict: Verdict::Expired, token: world.token(Verdict::Expired, exchange) };
     let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), other]));
-    innocent("other-exchanges-token", "Two exchanges.", "one statement is about exchange", act);
+    innocent("other-exchanges-token", "Two exchanges.", "one is about exchange", act);
     let act = Equivocation::Tokens(Box::new([
         said(world, Verdict::Released),
         Signature { verdict: Verdict::Expired, ..said(world, Verdict::Released) },
@@ -161,7 +166,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "token-relabelled",
         "A token of another verdict.",
-        "misconduct: the token: the token is not a signature",
+        "misconduct: the token: the token (threshold signature) on",
         act,
     );
     let act = roots(
@@ -180,7 +185,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "unknown-epoch",
         "A vote of a view that is not here.",
-        "a statement is of epoch 1, and the file knows views up to epoch 0",
+        "a signed message is from epoch 1, but the file only covers epochs up to 0",
         act,
     );
     let stranger = signing_key(0x77);
@@ -189,7 +194,7 @@ fn servers_are_convicted_as_in_the_vectors() {
         roots(rooted(world, 1, |_| {}), Signed::sign(vote, signer, key))
     };
     let act = forged(&stranger, key_id(&stranger.verifying_key()));
-    innocent("stranger", "A vote by nobody.", "who is no member in epoch 0", act);
+    innocent("stranger", "A vote by nobody.", "which is not a member in epoch 0", act);
     let act = forged(&stranger, key_id(&world.members[1].verifying_key()));
     innocent(
         "forged",
@@ -223,24 +228,34 @@ fn servers_are_convicted_as_in_the_vectors() {
     let mut convicting = later(in_epoch_1(1));
     convicting["culprit"] = server_2.into();
     made.valid("two-epochs", "Two roots for one size, signed in two epochs.", convicting);
-    let error = "who is no member in epoch 1";
+    let error = "which is not a member in epoch 1";
     made.invalid("old-key", "In the second epoch this key was no member's.", error, later(in_epoch_1(0)));
     let act = entries(
         head(world, 1, |_| {}),
         head(world, 1, |head| (head.epoch, head.batch) = (1, Digest::of(b"b"))),
     );
-    let error = "one statement is about entry 5 of term 2 in epoch";
+    let error = "one is about entry 5 of term 2 in epoch";
     made.invalid("other-epoch", "The same place in another epoch.", error, later(act));
 
     let foreign = Misconduct::new(foreign_trust(world), leaves(one(released), one(withdrawn))).to_bytes();
-    made.invalid("foreign-trust", "The file is about another cluster.", "and you trust", fields(&foreign));
+    made.invalid(
+        "foreign-trust",
+        "The file is about another cluster.",
+        "but the trust file is for",
+        fields(&foreign),
+    );
     let foreign = foreign_trust(world);
     let elsewhere = |root: &[u8]| {
         rooted(world, 1, |vote| (vote.cluster, vote.log_root) = (foreign.cluster(), Digest::of(root)))
     };
     let foreign =
         Misconduct::new(foreign.clone(), roots(elsewhere(b"log"), elsewhere(b"another log"))).to_bytes();
-    made.invalid("foreign", "It would convict, in another cluster.", "and you trust", fields(&foreign));
+    made.invalid(
+        "foreign",
+        "It would convict, in another cluster.",
+        "but the trust file is for",
+        fields(&foreign),
+    );
     let good = misconduct(leaves(one(released), one(withdrawn)));
     let item = Item::decode(&good);
     made.faults("", faults::tagged(&item), fields);
@@ -262,7 +277,7 @@ fn servers_are_convicted_as_in_the_vectors() {
         ("trust-empty", "No trust.", 1, bytes([]), "the bytes end at 0"),
     ];
     made.faults("", faults::values(&item, values), fields);
-    let error = "the second statement does not come after the first";
+    let error = "the two signed messages are not in canonical order";
     made.invalid("swapped", "The statements in the wrong order.", error, fields(&swapped.encode()));
 
     made.keep("misconduct.json", |vector| {

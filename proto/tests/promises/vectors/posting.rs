@@ -70,7 +70,7 @@ fn postings_are_proved_as_in_the_vectors() {
     made.invalid(
         "other-mail",
         "One server was shown another mail.",
-        "a server was shown the NRO",
+        "a server confirmed the sender's signed statement (NRO)",
         fields(&other),
     );
     let epoch = with(&|posting| posting.epoch = 1);
@@ -79,7 +79,7 @@ fn postings_are_proved_as_in_the_vectors() {
     made.invalid(
         "other-cluster",
         "One server signed for another cluster.",
-        "it is of cluster 0909",
+        "it is from cluster 0909",
         fields(&cluster),
     );
     let mut two = three();
@@ -87,7 +87,7 @@ fn postings_are_proved_as_in_the_vectors() {
     made.invalid(
         "two",
         "Two servers are no quorum.",
-        "2 servers signed, and it takes 3",
+        "2 servers signed, but the quorum is 3",
         fields(&proof(two)),
     );
     let mut twice = three();
@@ -101,7 +101,7 @@ fn postings_are_proved_as_in_the_vectors() {
     made.invalid(
         "other-nro",
         "The proof has another mail's NRO.",
-        "a server was shown the NRO",
+        "a server confirmed the sender's signed statement (NRO)",
         fields(&stranger.to_bytes()),
     );
     made.keep("posting.json", |vector| {

@@ -181,14 +181,14 @@ fn malformed(world: &World, made: &mut Made) {
             "The identity for a token.",
             5,
             bytes(identity),
-            "proof: the token: the identity point is no token",
+            "proof: the token: the identity point of the curve (infinity) is not a valid token",
         ),
         (
             "token-off-subgroup",
             "A point outside the subgroup.",
             5,
             bytes(off_subgroup_g2()),
-            "outside the prime-order subgroup",
+            "outside the curve's prime-order subgroup",
         ),
         ("token-share", "95 bytes.", 5, bytes([0x80; 95]), "proof: the token: a token has 96 bytes, not 95"),
         (
@@ -218,8 +218,11 @@ fn broken(world: &World, made: &mut Made) {
     let good = || world.proof(cmp2, Verdict::Released);
     let released = Verdict::Released;
     let foreign = foreign_trust(world);
-    let error =
-        format!("trust: the proof is of cluster {}, and you trust {}", foreign.cluster(), world.cluster());
+    let error = format!(
+        "trust: the proof is from cluster {}, but the trust file is for {}",
+        foreign.cluster(),
+        world.cluster()
+    );
     refused(
         "other-cluster",
         "A cluster that the judge does not trust.",
@@ -227,12 +230,12 @@ fn broken(world: &World, made: &mut Made) {
         &Proof { trust: foreign, ..good() },
     );
     let sister = sister_proof(world);
-    let error = format!("trust: the proof is of cluster {}", sister.trust.cluster());
+    let error = format!("trust: the proof is from cluster {}", sister.trust.cluster());
     refused("other-genesis", "A cluster with the trusted one's key, and another genesis.", &error, &sister);
     refused(
         "nro-swapped",
         "Another exchange's NRO.",
-        "evidence: receipt: it is for exchange",
+        "evidence: receipt: it was signed for exchange",
         &Proof { nro: cmp1.nro.bytes().to_vec(), ..good() },
     );
     refused(
@@ -244,28 +247,28 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "receipt-missing",
         "No receipt.",
-        "evidence: a command of kind receipt comes without evidence",
+        "evidence: a request to record the receipt of a mail is invalid without signed evidence",
         &Proof { evidence: None, ..good() },
     );
     let refusal = world.answer(Verdict::Refused, &cmp2.nro);
     refused(
         "refusal-as-receipt",
         "A refusal for a receipt.",
-        "evidence: receipt: this is of type \"application/vnd.fairpost.refusal+cose\"",
+        "evidence: receipt: the signed object is of type \"application/vnd.fairpost.refusal+cose\"",
         &Proof { evidence: refusal, ..good() },
     );
     let elsewhere = world.answer(released, &cmp1.nro);
     refused(
         "receipt-swapped",
         "Another exchange's receipt.",
-        "evidence: receipt: it is for exchange",
+        "evidence: receipt: it was signed for exchange",
         &Proof { evidence: elsewhere, ..good() },
     );
     let other = world.proof(cmp1, released).certificate;
     refused(
         "certificate-swapped",
         "Another exchange's certificate.",
-        "certificate: the leaf is for exchange",
+        "certificate: the quorum voted on exchange",
         &Proof { certificate: other, ..good() },
     );
     let leaf = *good().certificate.leaf();
@@ -274,28 +277,28 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "leaf-other-exchange",
         "The votes are for the same, in another exchange.",
-        "certificate: the leaf is for exchange",
+        "certificate: the quorum voted on exchange",
         &Proof { certificate: voted_for(other), token: world.token(released, cmp1.id()), ..good() },
     );
     let other = Leaf { nro: cmp1.nro.digest(), ..leaf };
     refused(
         "leaf-other-nro",
         "The votes are for another NRO.",
-        "certificate: the leaf names NRO",
+        "certificate: the quorum voted on the sender's statement (NRO)",
         &Proof { certificate: voted_for(other), ..good() },
     );
     let other = Leaf { evidence: Some(cmp1.nro.digest()), ..leaf };
     refused(
         "leaf-other-evidence",
         "The votes are for another receipt.",
-        "certificate: the leaf names evidence",
+        "certificate: the quorum voted on the evidence",
         &Proof { certificate: voted_for(other), ..good() },
     );
     let late = world.proof_of(cmp2, released, world.answer(released, &cmp2.nro), expires());
     refused(
         "late",
         "Released at the deadline.",
-        "Released is recorded for 2026-06-08T12:00:00Z, which is not before the deadline 2026-06-08T12:00:00Z",
+        "Released (delivered) is dated 2026-06-08T12:00:00Z, which is not before the deadline 2026-06-08T12:00:00Z",
         &late,
     );
     let due = expires().plus(world.genesis.parameters().grace).millis();
@@ -304,14 +307,14 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "early",
         "Expired a millisecond early.",
-        "Expired is recorded for 2026-06-08T12:00:29.999Z, before deadline and grace passed at 2026-06-08T12:00:30Z",
+        "Expired is dated 2026-06-08T12:00:29.999Z, before the deadline's grace period ended at 2026-06-08T12:00:30Z",
         &early,
     );
     let few = world.certificate(*good().certificate.leaf(), &[0, 1]);
     refused(
         "two-votes",
         "One vote too few.",
-        "certificate: 2 votes, and it takes 3",
+        "certificate: there are only 2 votes, but a quorum certificate requires 3",
         &Proof { certificate: few, ..good() },
     );
     for (name, meaning, token) in [
@@ -320,7 +323,8 @@ fn broken(world: &World, made: &mut Made) {
     ] {
         refused(name, meaning, "token: for Released of exchange", &Proof { token, ..good() });
     }
-    let unseen = "opening: fraud is claimed, and it takes the sealed mail to see it";
+    let unseen =
+        "opening: the proof accuses the sender of fraud, which cannot be verified without the sealed mail";
     refused(
         "fraud-unseen",
         "Fraud is claimed, and no mail is shown.",
@@ -331,7 +335,7 @@ fn broken(world: &World, made: &mut Made) {
     refused(
         "before-creation",
         "Recorded before the terms were made.",
-        "NRO: the terms were created at",
+        "NRO: the terms of the mail are dated",
         &before,
     );
 }
@@ -397,7 +401,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "lock-other",
         "CMP2 with another lock.",
-        "opening: the proof discloses the lock Some(Digest(",
+        "opening: the proof discloses the encrypted mail key (lock) Some(Digest(",
         &other,
         &cmp2.container,
     );
@@ -408,7 +412,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         &world.proof(cmp2, Verdict::Refused).to_bytes(),
         &cmp1.container,
     );
-    let error = "opening: the terms commit to content";
+    let error = "opening: the mail's terms state the content hash";
     for (name, exchange) in [("garbage-cmp1", &world.garbage1), ("garbage-cmp2", &world.garbage2)] {
         refused(
             name,
@@ -418,7 +422,7 @@ fn opened_badly(world: &World, made: &mut Made) {
             &exchange.container,
         );
     }
-    let error = "opening: the lock does not open";
+    let error = "opening: the lock (encrypted mail key) does not decrypt";
     refused(
         "garbage-lock",
         "Delivery of a mail that does not open.",
@@ -427,7 +431,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         &world.unopenable.container,
     );
     for (name, exchange) in [("no-fraud-cmp1", cmp1), ("no-fraud-cmp2", cmp2)] {
-        let error = "opening: fraud is claimed, but the mail opens to content";
+        let error = "opening: the proof accuses the sender of fraud, but the mail decrypts to the content";
         refused(
             name,
             "Fraud is claimed of an honest mail.",
@@ -437,7 +441,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         );
     }
     let unproved = Proof { claim: Claim::Fraud, disclosure: None, ..released(&world.garbage2) }.to_bytes();
-    let error = "opening: the proof discloses the lock None";
+    let error = "opening: the proof discloses the encrypted mail key (lock) None";
     refused(
         "fraud-without-lock",
         "Fraud is claimed without the lock.",
@@ -465,7 +469,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "fraud-lock-other",
         "Fraud is claimed with a lock that the accuser has made up.",
-        "opening: the proof discloses the lock Some(Digest(",
+        "opening: the proof discloses the encrypted mail key (lock) Some(Digest(",
         &other,
         &cmp2.container,
     );
@@ -473,7 +477,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "fraud-not-released",
         "Fraud is claimed of a mail that nobody could open.",
-        "opening: the verdict is Refused, and only a Released mail can be opened",
+        "opening: the verdict is Refused, and only a Released mail can be decrypted",
         &closed,
         &cmp1.container,
     );

@@ -55,9 +55,21 @@ fn proposals_are_read_as_in_the_vectors() {
     );
     let values = vec![
         ("name-empty", "No name.", 1, text(""), "the cluster's name"),
-        ("members-none", "No members.", 2, Item::Array(vec![]), "a cluster has 1 to 64 servers, not 0"),
-        ("faults-2", "Four can't stand two.", 3, Item::Uint(2), "4 servers can't stand 2 compromised ones"),
-        ("operators-3", "Three of two must agree.", 6, Item::Uint(3), "3 of 2 operators can't agree"),
+        ("members-none", "No members.", 2, Item::Array(vec![]), "a cluster must have 1 to 64 servers, not 0"),
+        (
+            "faults-2",
+            "Four can't stand two.",
+            3,
+            Item::Uint(2),
+            "4 servers can't tolerate 2 compromised ones",
+        ),
+        (
+            "operators-3",
+            "Three of two must agree.",
+            6,
+            Item::Uint(3),
+            "3 of 2 operators is not a valid approval threshold",
+        ),
     ];
     made.faults("", faults::values(&item, values), fields);
     made.invalid(
@@ -134,9 +146,9 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
         read(&approved(with_operators(&[], 0), &[])),
     );
     let few = approved(proposal(), &[0x41]).to_bytes();
-    let error = "1 of the proposal's operators approved it, and it takes 2";
+    let error = "1 of the proposal's operators approved it, but 2";
     made.invalid("one-of-two", "Too few agreed.", error, fields(&few));
-    let error = "0 of the proposal's operators approved it, and it takes 2";
+    let error = "0 of the proposal's operators approved it, but 2";
     made.invalid("nobody", "Nobody agreed yet.", error, fields(&approved(proposal(), &[]).to_bytes()));
 
     let item = Item::decode(&four.to_bytes());
@@ -153,8 +165,9 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
     let other = Proposal::new("other", world().constitution().draft()).unwrap();
     let error = format!("the approval is for proposal {}", other.digest());
     let out_of_place = format!("the approval of {}", key_id(&first.verifying_key()));
-    let none =
-        |key: &SigningKey| format!("{} is none of the proposal's 2 operators", key_id(&key.verifying_key()));
+    let none = |key: &SigningKey| {
+        format!("{} is not one of the proposal's 2 operators", key_id(&key.verifying_key()))
+    };
     made.faults(
         "",
         vec![
@@ -190,7 +203,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
             fault(
                 "proposal-swapped",
                 "The approvals of another proposal.",
-                &format!("and this one is {}", other.digest()),
+                &format!("but this proposal is {}", other.digest()),
                 item.with(1, bytes(other.bytes())).encode(),
             ),
             fault(
@@ -239,7 +252,13 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
     };
     let operators = faults::values(
         &inner,
-        vec![("operators-3", "Three of two must agree.", 6, Item::Uint(3), "3 of 2 operators can't agree")],
+        vec![(
+            "operators-3",
+            "Three of two must agree.",
+            6,
+            Item::Uint(3),
+            "3 of 2 operators is not a valid approval threshold",
+        )],
     );
     let proposals = faults::tagged(&inner).into_iter().chain(operators).map(approve).collect();
     made.faults("proposal-", proposals, fields);
@@ -267,7 +286,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
     opened.resign(&mut values);
     made.faults("approval-", put(values), fields);
     let vote = world().vote(0, &world().leaf(Verdict::Released), |_| {}).0;
-    let error = "this is of type \"application/vnd.fairpost.vote+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid(
         "vote-as-approval",
         "A vote approves nothing.",
@@ -372,7 +391,11 @@ fn node_cards_are_believed_as_in_the_vectors() {
     made.faults("member-", members, fields);
 
     let (other, id) = (&world.members[1], |key: &SigningKey| key_id(&key.verifying_key()));
-    let error = format!("the card names key {}, and is signed by {}", id(key), id(other));
+    let error = format!(
+        "the card with the server's public key names key {}, but is signed by {}",
+        id(key),
+        id(other)
+    );
     made.invalid(
         "anothers-key",
         "A server brings another's key under its own signature.",
@@ -387,7 +410,7 @@ fn node_cards_are_believed_as_in_the_vectors() {
         fields(claimed.bytes()),
     );
     let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
-    let error = "this is of type \"application/vnd.fairpost.vote+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid("vote-as-card", "A vote is no card.", error, fields(vote.bytes()));
 
     made.keep("node_card.json", |vector| {

@@ -80,7 +80,7 @@ fn requests_are_taken_as_in_the_vectors() {
                 "Another method.",
                 2,
                 text("refuse"),
-                "the request is to refuse, but came with a call to redeem",
+                "the request is signed for the method refuse, but was sent to the method redeem",
             ),
             ("exchange-other", "Another exchange.", 3, bytes([9; 32]), "the request is about exchange 0909"),
             (
@@ -110,7 +110,7 @@ fn requests_are_taken_as_in_the_vectors() {
     made.invalid(
         "stale",
         "Signed more than five minutes ago.",
-        "the request was signed at 2026-06-01T13:00:00Z, and the server's time is 2026-06-01T13:05:01Z",
+        "the request was signed at 2026-06-01T13:00:00Z, but the server's time is 2026-06-01T13:05:01Z",
         fields,
     );
     let fields = carried(Method::Redeem, signed.bytes(), Some(&receipt), after(3600 - 301));
@@ -128,12 +128,12 @@ fn requests_are_taken_as_in_the_vectors() {
         made.invalid(
             &name,
             "Only the recipient's key redeems.",
-            "redeem is for the recipient, and key",
+            "only the mail's recipient may call redeem, and key",
             redeem(by.bytes()),
         );
     }
     let by = world.recipient.sign(Request { method: Method::Withdraw, ..bare.clone() });
-    let error = "withdraw is for the sender, and key";
+    let error = "only the mail's sender may call withdraw, and key";
     made.invalid(
         "withdraw-by-recipient",
         "Only the sender withdraws.",
@@ -141,14 +141,14 @@ fn requests_are_taken_as_in_the_vectors() {
         carried(Method::Withdraw, by.bytes(), None, now()),
     );
     let by = world.impostor.sign(Request { method: Method::Proof, ..bare });
-    let error = "proof is for the sender or recipient, and key";
+    let error = "only the mail's sender or recipient may call proof, and key";
     made.invalid(
         "proof-by-stranger",
         "Only the parties get the proof.",
         error,
         carried(Method::Proof, by.bytes(), None, now()),
     );
-    let error = "this is of type \"application/vnd.fairpost.nrr+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.nrr+cose\"";
     made.invalid("receipt-as-request", "A receipt is no request.", error, redeem(&receipt));
 
     made.keep("request.json", |vector| {
@@ -181,7 +181,7 @@ fn cards_are_believed_as_in_the_vectors() {
     let mut values = faults::values(
         &opened.payload,
         vec![
-            ("address-bad", "No address.", 1, text("nobody"), "is no address"),
+            ("address-bad", "No address.", 1, text("nobody"), "is not a valid address"),
             (
                 "address-other",
                 "An address that the certificate is not for.",
@@ -189,7 +189,7 @@ fn cards_are_believed_as_in_the_vectors() {
                 text("sender@example.org"),
                 "the certificate is for [\"recipient@example.org\"], not for \"sender@example.org\"",
             ),
-            ("key-zero", "A key of low order.", 2, bytes([0; 32]), "is an X25519 key of low order"),
+            ("key-zero", "A key of low order.", 2, bytes([0; 32]), "is a weak X25519 key of low order"),
             (
                 "key-not-reduced",
                 "A key in a second encoding.",
@@ -209,14 +209,14 @@ fn cards_are_believed_as_in_the_vectors() {
     );
     opened.resign(&mut values);
     made.faults("", values, fields);
-    let error = "the card of recipient@example.org: certificate 0 was valid until";
+    let error = "the card of recipient@example.org: certificate 0 expired at";
     made.invalid(
         "expired",
         "An expired certificate.",
         error,
         fields(world.expired.sign(card.clone()).bytes()),
     );
-    let error = "the card of recipient@example.org: the certificates do not lead to";
+    let error = "the card of recipient@example.org: the certificates do not chain to";
     made.invalid(
         "foreign-authority",
         "A certificate of nobody.",

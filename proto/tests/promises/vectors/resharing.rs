@@ -132,7 +132,7 @@ fn resharings_go_as_in_the_vectors() {
     made.invalid(
         "dealing-new",
         "A new member has no share to deal.",
-        "server-5 deals, and was no member before",
+        "server-5 sent a resharing message (dealing), but is a new member",
         at(place, &by_new),
     );
     let old = &world().members[3];
@@ -140,19 +140,19 @@ fn resharings_go_as_in_the_vectors() {
     made.invalid(
         "join-replaced",
         "Who is replaced takes no part.",
-        "does not take part in attempt 1",
+        "does not take part in DKG attempt 1",
         at(1, &sign(join.payload().clone(), old)),
     );
     made.invalid(
         "begin-by-member",
         "A member is no operator.",
-        "can't let the resharing begin",
+        "may not start the resharing",
         at(0, &sign(start().begin(vec![0, 1, 2, 3]), &members[0])),
     );
     made.invalid(
         "begin-of-key",
         "A message of a key ceremony.",
-        "and this resharing about",
+        "but this key resharing is for",
         at(0, &ceremony()[0]),
     );
     let (place, Message::Proof(proof)) = first(Kind::Proof) else { panic!("no proof") };
@@ -160,10 +160,15 @@ fn resharings_go_as_in_the_vectors() {
     made.invalid(
         "begin-once-fixed",
         "The set is signed.",
-        "the new shares of attempt 1 are fixed",
+        "resharing attempt 1 has already determined the new shares",
         at(place, &again),
     );
-    made.invalid("begin-after-the-end", "All is done.", "the new shares are made", at(log.len(), &again));
+    made.invalid(
+        "begin-after-the-end",
+        "All is done.",
+        "the new shares of the key are already generated",
+        at(log.len(), &again),
+    );
     let by_old_share = {
         let share = world().shares[0].sign(&ready());
         sign(Proof { share, ..proof.payload().clone() }, &members[0])
@@ -233,7 +238,7 @@ fn new_shares_are_taken_as_in_the_vectors() {
             fault(
                 "three",
                 "One proof is missing.",
-                "3 members have shown that their new shares work, and it takes 4",
+                "3 members have shown that their new shares work, but 4",
                 changed(&|proofs| drop(proofs.pop())),
             ),
             fault("none", "No proofs.", "0 members have shown", with(&[])),
@@ -252,10 +257,10 @@ fn new_shares_are_taken_as_in_the_vectors() {
             fault(
                 "anothers",
                 "A proof under another's index.",
-                "the share is not a signature on",
+                "does not verify under the member's share key",
                 changed(&|proofs| proofs[0] = pair(0, &proofs[1])),
             ),
-            fault("stranger", "Of a fifth of four.", "there is a proof of member 4", {
+            fault("stranger", "Of a fifth of four.", "has a proof from member number 4", {
                 changed(&|proofs| proofs[3] = pair(4, &proofs[3]))
             }),
             fault("member-64", "An index that there is not.", "a proof's member is 64, expected 0 to 63", {
@@ -264,7 +269,7 @@ fn new_shares_are_taken_as_in_the_vectors() {
             fault(
                 "old-share",
                 "An old share shows itself for a new one.",
-                "the share is not a signature on",
+                "does not verify under the member's share key",
                 changed(&|proofs| proofs[0] = Item::Array(vec![Item::Uint(0), by_old_share.clone()])),
             ),
             fault(
@@ -276,19 +281,19 @@ fn new_shares_are_taken_as_in_the_vectors() {
             fault(
                 "old-commitment",
                 "The commitment to the old shares.",
-                "the share is not a signature on",
+                "does not verify under the member's share key",
                 item.with(1, old).encode(),
             ),
             fault(
                 "other-key",
                 "A commitment to another key.",
-                "the new shares are of key",
+                "the new shares belong to the public key",
                 item.with(1, foreign).encode(),
             ),
             fault(
                 "two-points",
                 "Two shares would make a token.",
-                "2 of the new shares make a token, and it is to take 3",
+                "have a signing threshold of 2, expected 3",
                 item.with(1, short).encode(),
             ),
             fault(
@@ -329,7 +334,7 @@ fn resharing_transcripts_show_what_the_vectors_say() {
             fault(
                 "approved-by-one",
                 "One of two operators approved the change.",
-                "1 approve the change, and it takes 2",
+                "has only 1 approvals, but 2",
                 item.with(1, bytes(few)).encode(),
             ),
             fault("without-end", "One proof is missing.", "ends before enough members", cut.encode()),

@@ -34,7 +34,12 @@ fn revocations_count_as_in_the_vectors() {
         |bytes: &[u8]| json!({ "revocation": hex::encode(bytes), "certificate": digest.to_string() });
     made.valid("operators", "The operators revoke a certificate.", fields(&whole.to_bytes()));
     let one = revocation(world, &operators[..1]);
-    made.invalid("one-of-two", "Too few agree.", "1 approve the revocation", fields(&one.to_bytes()));
+    made.invalid(
+        "one-of-two",
+        "Too few agree.",
+        "the revocation has only 1 approvals",
+        fields(&one.to_bytes()),
+    );
 
     let item = Item::decode(&whole.to_bytes());
     let certificate = bytes(whole.certificate());
@@ -45,7 +50,7 @@ fn revocations_count_as_in_the_vectors() {
     let encoded = item.encode();
     let lists = vec![
         fault("nobody", "Nobody approves it.", "the approvals has length 0", with(&[])),
-        fault("trailing", "A byte after the end.", "1 bytes trail behind", [&encoded[..], &[0]].concat()),
+        fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&encoded[..], &[0]].concat()),
         fault("short", "The last byte is missing.", "the bytes end", encoded[..encoded.len() - 1].to_vec()),
     ];
     made.faults("", lists, fields);
@@ -76,7 +81,7 @@ fn revocations_count_as_in_the_vectors() {
         (
             "member",
             "Where there are operators, members are not asked.",
-            "is neither",
+            "belongs neither",
             signed(payload, member, member),
         ),
         ("forged", "Signed by somebody else.", "is not by key", signed(payload, operator, member)),

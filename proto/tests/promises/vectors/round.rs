@@ -135,14 +135,14 @@ fn statements_are_taken_as_in_the_vectors() {
                 "A certificate of another exchange.",
                 5,
                 certificate(&|leaf| leaf.exchange = ExchangeId::new([9; 32])),
-                "the certificate is for exchange 0909",
+                "the quorum certificate is for exchange 0909",
             ),
             (
                 "certificate-round",
                 "A certificate of the round that is to be opened.",
                 5,
                 certificate(&|leaf| leaf.round = second()),
-                "the certificate is of round 2, expected one below the statement's 2",
+                "the quorum certificate is from voting round 2, but must be from before round 2",
             ),
             (
                 "receipt-year-10000",
@@ -158,7 +158,7 @@ fn statements_are_taken_as_in_the_vectors() {
     );
     opened.resign(&mut values);
     made.faults("", values, fields);
-    let error = "this is of type \"application/vnd.fairpost.acknowledgement+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.acknowledgement+cose\"";
     made.invalid("acknowledgement", "It states nothing.", error, fields(acknowledgement(world, 0).bytes()));
     made.keep("statement.json", |vector| judged::<Statement>(vector, "statement"));
 }
@@ -188,7 +188,7 @@ fn acknowledgements_are_taken_as_in_the_vectors() {
     opened.resign(&mut values);
     made.faults("", values, fields);
     let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
-    let error = "this is of type \"application/vnd.fairpost.vote+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
     made.invalid("vote", "It acknowledges nothing.", error, fields(vote.bytes()));
     made.keep("acknowledgement.json", |vector| judged::<Acknowledgement>(vector, "acknowledgement"));
 }

@@ -20,7 +20,7 @@ fn terms_of(change: impl FnOnce(&mut Fields)) -> ExchangeTerms {
 pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
     let party = |address: &str, key: Item| Item::Array(vec![text(address), key]);
     let key = || bytes([1; 32]);
-    let no_address = "is no address: expected local@domain in ASCII";
+    let no_address = "is not a valid address: expected local@domain in ASCII";
     let long = format!("a@{}.org", "b".repeat(249));
     let later = "is not after their creation at";
     let times = "expected a time before the year 10000";
@@ -163,7 +163,13 @@ fn headers_of_sealed_mails_are_taken_as_in_the_vectors() {
                 bytes(&nro.bytes()[..100]),
                 "the sealed mail's NRO: malformed: the bytes end at",
             ),
-            ("receipt-as-nro", "A receipt.", 1, bytes(&receipt), "the sealed mail's NRO: this is of type"),
+            (
+                "receipt-as-nro",
+                "A receipt.",
+                1,
+                bytes(&receipt),
+                "the sealed mail's NRO: the signed object is of type",
+            ),
         ],
     );
     made.faults("", values, fields);

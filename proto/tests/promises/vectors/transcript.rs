@@ -132,19 +132,19 @@ fn transcripts_show_what_they_show_in_the_vectors() {
             fault(
                 "unapproved",
                 "Nobody approved the proposal.",
-                "0 of the proposal's operators approved it, and it takes 2",
+                "0 of the proposal's operators approved it, but 2",
                 unapproved(&[]),
             ),
             fault(
                 "approved-by-one",
                 "One of two operators approved the proposal.",
-                "1 of the proposal's operators approved it, and it takes 2",
+                "1 of the proposal's operators approved it, but 2",
                 unapproved(&OPERATORS[..1]),
             ),
             fault(
                 "other-proposal",
                 "The messages are about another proposal.",
-                "message 0 of the transcript: the message is about proposal",
+                "message 0 of the transcript: the DKG message is for cluster proposal",
                 item.with(1, bytes(approved(proposal(), &OPERATORS).to_bytes())).encode(),
             ),
             fault(
@@ -159,47 +159,47 @@ fn transcripts_show_what_they_show_in_the_vectors() {
                 "a byte string expected",
                 item.with(1, Item::Null).encode(),
             ),
-            fault("no-messages", "Nothing was said.", "ends before the token", with(&[])),
+            fault("no-messages", "Nothing was said.", "ends before the threshold signature", with(&[])),
             fault(
                 "without-end",
                 "The share of the genesis token is missing.",
-                "ends before the token",
+                "ends before the threshold signature",
                 changed(&|messages| drop(messages.pop())),
             ),
             fault(
                 "without-begin",
                 "The attempt that made the key never began.",
-                "message 1 of the transcript: the message is of attempt 2, and the running one is 1",
+                "message 1 of the transcript: the DKG message is for attempt 2, but the running attempt is 1",
                 changed(&|messages| drop(messages.remove(1))),
             ),
             fault(
                 "void",
                 "All of the log: with what was said in the attempt that was given up.",
-                "message 2 of the transcript is a begin, and what stands before it is void",
+                "message 2 of the DKG transcript starts a new attempt, which invalidates the messages before it",
                 with(&log),
             ),
             fault(
                 "begins-swapped",
                 "The second attempt first.",
-                "message 1 of the transcript: attempt 1 can't begin, the next is 3",
+                "message 1 of the transcript: DKG attempt 1 can't begin: the next attempt is number 3",
                 changed(&|messages| messages.swap(0, 1)),
             ),
             fault(
                 "early",
                 "A dealing in front of the join.",
-                "message 2 of the transcript: the dealing of server-1 comes too early",
+                "message 2 of the transcript: the DKG message (dealing) of server-1 comes too early",
                 changed(&|messages| messages.swap(2, 3)),
             ),
             fault(
                 "twice",
                 "A message twice.",
-                "message 3 of the transcript: the join of server-1 is there already",
+                "message 3 of the transcript: the DKG message (join) of server-1 is a duplicate",
                 changed(&|messages| messages.insert(3, messages[2].clone())),
             ),
             fault(
                 "begin-after-end",
                 "Another attempt, after the key was made.",
-                &format!("message {} of the transcript is a begin", last + 1),
+                &format!("message {} of the DKG transcript starts a new attempt", last + 1),
                 changed(&|messages| messages.push(messages[1].clone())),
             ),
             fault(
@@ -217,7 +217,7 @@ fn transcripts_show_what_they_show_in_the_vectors() {
             fault(
                 "vote",
                 "A vote has no place here.",
-                "message 2 of the transcript: this is of type \"application/vnd.fairpost.vote+cose\"",
+                "message 2 of the transcript: the signed object is of type \"application/vnd.fairpost.vote+cose\"",
                 changed(&|messages| messages[2] = vote.bytes().to_vec()),
             ),
             fault(

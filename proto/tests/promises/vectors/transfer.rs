@@ -45,7 +45,7 @@ fn transfers_count_as_in_the_vectors() {
     made.faults("", values, fields);
     let grant = Grant { cluster: world.cluster(), epoch: 0, term: 7, candidate: successor };
     let grant = Signed::sign(grant, key_id(&leader.verifying_key()), leader);
-    let error = "this is of type \"application/vnd.fairpost.grant+cose\"";
+    let error = "the signed object is of type \"application/vnd.fairpost.grant+cose\"";
     made.invalid("grant-as-transfer", "A grant names no successor.", error, fields(grant.bytes()));
     let forged = Signed::sign(transfer, key_id(&leader.verifying_key()), &world.members[1]);
     let error = "the signature on this application/vnd.fairpost.transfer+cose is not by key";

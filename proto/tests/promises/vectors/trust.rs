@@ -72,14 +72,14 @@ fn trust_files_are_believed_as_in_the_vectors() {
             "The identity for a token.",
             2,
             unhex(&(IDENTITY.to_owned() + &"0".repeat(96))),
-            "the token over epoch 0: the identity point is no token",
+            "the token over epoch 0: the identity point of the curve (infinity) is not a valid token",
         ),
         (
             "token-off-subgroup",
             "A point outside the subgroup.",
             2,
             bytes(off_subgroup_g2()),
-            "outside the prime-order subgroup",
+            "outside the curve's prime-order subgroup",
         ),
         (
             "token-short",
@@ -93,14 +93,14 @@ fn trust_files_are_believed_as_in_the_vectors() {
             "Another cluster's token.",
             2,
             bytes(forged.to_bytes()),
-            "the token over epoch 0: the token is not a signature on (genesis",
+            "the token over epoch 0: the token (threshold signature) on (genesis",
         ),
         (
             "token-other",
             "A token over another view.",
             2,
             bytes(other.to_bytes()),
-            "the token over epoch 0: the token is not a signature on",
+            "the token over epoch 0: the token (threshold signature) on",
         ),
         ("views-null", "Null for no views.", 3, Item::Null, "an array expected"),
         ("views-4097", "Too many views.", 3, Item::Raw(vec![0x99, 0x10, 0x01]), "the views has length 4097"),
@@ -116,14 +116,14 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-swapped-token",
         "A token over another view.",
         &[swapped],
-        "the token over epoch 1: the token is not a signature on (view",
+        "the token over epoch 1: the token (threshold signature) on (view",
     );
     let foreign_token = (good.0.clone(), token_of(&foreign, &second.message()).to_bytes().to_vec());
     chain(
         "view-foreign-token",
         "Another cluster's token.",
         &[foreign_token],
-        "the token over epoch 1: the token is not a signature",
+        "the token over epoch 1: the token (threshold signature) on",
     );
     let as_genesis = Message::Genesis { digest: second.digest() };
     let kind = (good.0.clone(), token_of(&world.shares, &as_genesis).to_bytes().to_vec());
@@ -131,20 +131,20 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-genesis-token",
         "A token over its digest, but as a genesis.",
         &[kind],
-        "the token over epoch 1: the token is not a signature",
+        "the token over epoch 1: the token (threshold signature) on",
     );
     chain(
         "view-twice",
         "One view twice.",
         &[good.clone(), good.clone()],
-        "a view of epoch 1 stands where epoch 2 belongs",
+        "the configuration of epoch 1 where that of epoch 2 should be",
     );
     let gap = pair(sealed(third.clone()));
     chain(
         "view-left-out",
         "The second view is missing.",
         &[gap],
-        "a view of epoch 2 stands where epoch 1 belongs",
+        "the configuration of epoch 2 where that of epoch 1 should be",
     );
     let other_second = successor(&world.genesis, |body| body.auditors.clear());
     let elsewhere = pair(sealed(successor(&other_second, |_| {})));
@@ -152,7 +152,7 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-other-predecessor",
         "It follows another second view.",
         &[good.clone(), elsewhere],
-        "the view of epoch 2 follows Some(Digest(",
+        "the cluster configuration of epoch 2 names Some(Digest(",
     );
     let (commitment, shares) = foreign_deal();
     let rekeyed = successor(&world.genesis, |body| body.commitment = commitment);
@@ -161,13 +161,13 @@ fn trust_files_are_believed_as_in_the_vectors() {
         "view-other-key",
         "It brings a key of its own.",
         &[own],
-        "the view of epoch 1 has public key PublicKey(",
+        "the cluster configuration of epoch 1 has public key PublicKey(",
     );
     chain(
         "view-other-key-old-token",
         "A new key, and a token of the old one.",
         &[pair(sealed(rekeyed))],
-        "the view of epoch 1 has public key PublicKey(",
+        "the cluster configuration of epoch 1 has public key PublicKey(",
     );
     let item = Item::decode(second.bytes());
     for mut fault in faults::tagged(&item).into_iter().chain(view_values(&item)) {

@@ -39,7 +39,7 @@ fn upgrades_count_as_in_the_vectors() {
     let bytes_of = whole.to_bytes();
     let lists = vec![
         fault("nobody", "Nobody approves it.", "the approvals has length 0", vec![0x80]),
-        fault("trailing", "A byte after the end.", "1 bytes trail behind", [&bytes_of[..], &[0]].concat()),
+        fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&bytes_of[..], &[0]].concat()),
         fault("short", "The last byte is missing.", "the bytes end", bytes_of[..bytes_of.len() - 1].to_vec()),
         fault(
             "long-head",
@@ -72,13 +72,18 @@ fn upgrades_count_as_in_the_vectors() {
     opened.resign(&mut values);
     made.faults("approval-", alone(values), fields);
     let unknown = approved(Upgrade { level: 99, ..level });
-    made.invalid("level-99", "A level that nobody knows yet.", "is to level 99", fields(&unknown.to_bytes()));
+    made.invalid(
+        "level-99",
+        "A level that nobody knows yet.",
+        "is to feature level 99",
+        fields(&unknown.to_bytes()),
+    );
     let member = &world.members[0];
     let stranger = ApprovedUpgrade::new(level, member).to_bytes();
     made.invalid(
         "member",
         "Where there are operators, members are not asked.",
-        "is none of the",
+        "is not one of the",
         fields(&stranger),
     );
     let twice = Signed::sign(level, id, operator).bytes().to_vec();

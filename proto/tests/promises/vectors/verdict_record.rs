@@ -40,7 +40,12 @@ fn verdict_records() {
     made.valid("token-only", "A verdict without a quorum certificate.", with(&|it| it.certificate = None));
     made.valid("dropped", "After the retention period.", dropped(Some(retention_end)));
     made.invalid("early", "Dropped within the retention period.", "must be kept until", dropped(Some(now())));
-    made.invalid("statements", "Neither statements nor a time.", "statements are missing", dropped(None));
+    made.invalid(
+        "statements",
+        "Neither statements nor a time.",
+        "statements of sender and recipient are missing",
+        dropped(None),
+    );
     made.invalid("epoch", "Of another epoch.", "found epoch 1", with(&|it| it.epoch = 1));
     made.invalid("evidence", "The receipt is missing.", "other evidence", with(&|it| it.evidence = None));
     let certificate = with(&|it| it.certificate.clone_from(&other.certificate));
