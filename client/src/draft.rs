@@ -55,7 +55,9 @@ const LONGEST_BLANK: u64 = 1024;
 #[non_exhaustive]
 pub enum Error {
     /// There is nothing to seal.
-    #[error("the mail is empty, and its recipient would sign for nothing: save or export it again")]
+    #[error(
+        "the mail is empty, and its recipient would sign a receipt for no content: save or export it again"
+    )]
     Empty,
     /// Reading failed.
     #[error(transparent)]

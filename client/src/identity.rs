@@ -84,7 +84,7 @@ pub enum Error {
     #[error("the identity's signing key: {0}")]
     Key(#[from] pkcs8::Error),
     /// The sealing key has the wrong length.
-    #[error("the identity's sealing key has {found} bytes, not 32")]
+    #[error("the identity's sealing key (X25519) has {found} bytes, not 32")]
     SealingKey {
         /// Its length.
         found: usize,

@@ -48,11 +48,14 @@ pub enum Error {
     Io(#[from] io::Error),
     /// The file is not an opening.
     #[error(
-        "this is not an opening: give the file that `fairpost seal --opening` wrote or your provider sent"
+        "this is not an opening (a mail's plaintext and salt): give the file that `fairpost seal --opening` wrote or \
+         your provider sent"
     )]
     NotAnOpening,
     /// It belongs to another mail.
-    #[error("the opening belongs to exchange {found}, and the proof is about {expected}")]
+    #[error(
+        "the opening (disclosed plaintext) belongs to exchange {found}, but the proof is about {expected}"
+    )]
     OtherExchange {
         /// The exchange of the proof.
         expected: ExchangeId,
@@ -60,7 +63,9 @@ pub enum Error {
         found: ExchangeId,
     },
     /// Mail or salt differ from what the sender signed.
-    #[error("the opening does not match the commitment that the sender signed: it was changed or truncated")]
+    #[error(
+        "the opening (disclosed plaintext) does not match the hash that the sender signed: it was changed or truncated"
+    )]
     Mismatch,
     /// It should be inside a certificate, which can't be read.
     #[error(transparent)]

@@ -41,7 +41,7 @@ pub enum Error {
     #[error("the cluster would refuse this mail: {0}")]
     Refused(#[from] evidence::Error),
     /// The mail changed between two reads.
-    #[error("the mail changed while it was sealed: first its digest was {first}, then {second}")]
+    #[error("the mail changed while it was being encrypted: first its digest was {first}, then {second}")]
     Changed {
         /// The content's digest at the first read.
         first: Digest,
@@ -195,8 +195,8 @@ fn resolve(
         (Protocol::Cmp2, _) => {
             // Released programs match all variants of the error, so it can't have one more.
             let message = format!(
-                "{protocol} encrypts to the key on the recipient's card, but only the address {address} was \
-                 given: ask for the card, or seal with {}",
+                "{protocol} encrypts to the key on the recipient's card (public key file), but only the address \
+                 {address} was given: ask for the card, or seal with {}",
                 Protocol::Cmp1
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message).into());

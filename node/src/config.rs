@@ -358,7 +358,7 @@ impl Config {
         }
         let size = found.len();
         if size > MAX_BYTES {
-            return Err(conflict(format!("it has {size} bytes; the limit is {MAX_BYTES}")));
+            return Err(conflict(format!("the file has {size} bytes; the limit is {MAX_BYTES}")));
         }
         let environment =
             Env::prefixed(ENVIRONMENT).ignore(OWN).filter(|key| !platform::is_service_link(key.as_str()));

@@ -189,8 +189,8 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     line(
         "rules",
         format!(
-            "skew {skew}, grace {grace}, lifetime {shortest_lifetime} to {longest_lifetime}, retention {retention}, \
-         feature level {feature_level}"
+            "clock skew {skew}, grace period {grace}, mail lifetime {shortest_lifetime} to {longest_lifetime}, \
+             retention {retention}, feature level {feature_level}"
         ),
     );
     text
@@ -256,7 +256,7 @@ mod tests {
         fs::write(&path, " ".repeat(MAX_BYTES as usize) + &both).unwrap();
         assert!(read_anchors(&path).unwrap_err().to_string().contains("more than 65536 bytes"));
         fs::write(&path, "").unwrap();
-        assert!(read_anchors(&path).unwrap_err().to_string().contains("the file contains none"));
+        assert!(read_anchors(&path).unwrap_err().to_string().contains("the file contains no certificate"));
     }
 
     #[test]

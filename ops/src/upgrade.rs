@@ -167,7 +167,7 @@ impl Report {
                  be undone.\n"
             ),
             Err(Error::Nothing { level }) => {
-                format!("The cluster is at level {level}: there is nothing to finish.\n")
+                format!("The cluster is at feature level {level}: there is nothing to finish.\n")
             }
             Err(error) => format!("{error}.\n"),
         };

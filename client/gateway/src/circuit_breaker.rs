@@ -24,7 +24,7 @@ impl CircuitBreaker {
             probe = timeout(PROBE_WAIT, self.probe.lock()).await.ok();
             match (self.is_open.load(Ordering::Relaxed), &probe) {
                 (false, _) => probe = None,
-                (true, None) => bail!("the last attempt failed, and a retry is in progress"),
+                (true, None) => bail!("the last call to this service failed, and a retry is in progress"),
                 (true, Some(_)) => {}
             }
         }

@@ -47,7 +47,7 @@ pub(crate) enum LoginError {
     Unavailable(anyhow::Error),
     #[error("the login is invalid: {0:#}")]
     Invalid(anyhow::Error),
-    #[error("the claim {0:?} is missing or does not match")]
+    #[error("the OpenID claim {0:?} is missing or does not match")]
     OtherPerson(String),
 }
 
@@ -159,7 +159,9 @@ impl OpenIdProvider {
         {
             let mut more: Claims = fetch(self.client.get(endpoint(url)?).bearer_auth(token)).await?;
             if more.get("sub") != claims.get("sub") {
-                return Err(LoginError::Invalid(anyhow!("the UserInfo is about another subject")));
+                return Err(LoginError::Invalid(anyhow!(
+                    "the OpenID UserInfo response is about another subject than the ID token"
+                )));
             }
             more.extend(claims);
             claims = more;
@@ -185,7 +187,7 @@ impl OpenIdProvider {
         match discovery {
             Ok(discovery) if discovery.issuer.trim_end_matches('/') == issuer => Ok(discovery),
             Ok(discovery) => Err(LoginError::Unavailable(anyhow!(
-                "the provider reports its issuer as {:?}",
+                "the OpenID provider reports its issuer as {:?}",
                 discovery.issuer
             ))),
             Err(LoginError::Invalid(error)) => Err(LoginError::Unavailable(error)),
@@ -203,7 +205,7 @@ impl OpenIdProvider {
         validation.set_issuer(&[issuer]);
         validation.set_audience(&[&self.settings.client_id]);
         validation.validate_nbf = true;
-        let mut result = Err(anyhow!("the provider has no key for the ID token"));
+        let mut result = Err(anyhow!("the OpenID provider has no key for the ID token"));
         let keys = keys.keys.into_iter().filter_map(|key| serde_json::from_value::<Jwk>(key).ok());
         for key in keys.filter(|key| header.kid.is_none() || key.common.key_id == header.kid) {
             let decoded = DecodingKey::from_jwk(&key)

@@ -71,27 +71,27 @@ pub enum Error {
     Proof(#[from] verify::Error),
     /// It is the recipient's proof of the sender's fraud.
     #[error(
-        "no delivery certificate can be made for a sender's fraud: pass on the proof itself, with the sealed \
-             mail"
+        "no delivery certificate can be made from a proof that the sender cheated: pass on the proof itself, with the \
+         sealed mail"
     )]
     Fraud,
     /// The sealed part is too long.
     #[error(
-        "the sealed mail is larger than the {MAX_SEALED} bytes that fit into a certificate: make it without the \
-         mail, and pass the mail on separately"
+        "the sealed mail is larger than the {MAX_SEALED} bytes that fit into a delivery certificate: create the \
+         certificate without the mail, and pass the mail on separately"
     )]
     TooLong,
     /// The mail can't be read.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The document does not conform to PDF/A-3: a bug in this library.
-    #[error("the certificate could not be written: {0}")]
+    #[error("the delivery certificate could not be written: {0}")]
     Document(String),
     /// The proof of posting is not valid.
     #[error(transparent)]
     Posting(#[from] posting::Error),
     /// The proof of posting is about another mail.
-    #[error("the proof of posting is for exchange {found}, and the proof is about {expected}")]
+    #[error("the proof of posting is for exchange {found}, but the proof of the verdict is about {expected}")]
     OtherPosting {
         /// The exchange of the proof.
         expected: ExchangeId,

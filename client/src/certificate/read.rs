@@ -28,14 +28,13 @@ pub enum ReadError {
     Mail(mail::Error),
     /// The file exceeds the size limit.
     #[error(
-        "the PDF is larger than any certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once it \
-         is unpacked. If it contains one, extract its files with `pdfdetach -saveall`, and give the proof and \
-         --mail"
+        "the PDF is larger than any delivery certificate: more than {MAX_BYTES} bytes, or {MAX_OBJECTS} objects, once \
+         it is unpacked. If it contains one, extract its files with `pdfdetach -saveall`, and give the proof and --mail"
     )]
     TooLarge,
     /// Parsing it takes far longer than a real certificate would.
     #[error(
-        "the PDF takes far longer to read than any certificate. If it contains one, extract its files with \
+        "the PDF takes far longer to read than any delivery certificate. If it contains one, extract its files with \
          `pdfdetach -saveall`, and give the proof and --mail"
     )]
     TooSlow,
@@ -56,7 +55,7 @@ pub enum ReadError {
     )]
     NoCertificate,
     /// The PDF contains several proofs.
-    #[error("the file contains {found} certificates: save the one that you mean, and give that")]
+    #[error("the file contains {found} delivery certificates: save the one that you mean, and give that")]
     Several {
         /// How many.
         found: usize,

@@ -49,7 +49,8 @@ pub enum Content {
     NoCertificates,
     /// A card.
     #[error(
-        "this is a card, which others need to write to its owner: install the certificate that your CA sent"
+        "this is a card (a public key, for sending mail to its owner), not a certificate: install the certificate that \
+         your CA sent"
     )]
     Card,
     /// A trust file.
@@ -58,7 +59,9 @@ pub enum Content {
     )]
     Trust,
     /// Unrecognized content.
-    #[error("the file contains none: ask your CA for a file in PEM, DER or PKCS #7 (.pem, .crt, .cer, .p7b)")]
+    #[error(
+        "the file contains no certificate: ask your CA for a file in PEM, DER or PKCS #7 (.pem, .crt, .cer, .p7b)"
+    )]
     Unknown,
 }
 

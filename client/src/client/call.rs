@@ -199,7 +199,10 @@ impl Client {
                     }
                     Err(lie) => {
                         self.lied(place, &lie);
-                        UnprovenResponse::Failed(Fault::Lied, format!("its answer does not verify: {lie}"))
+                        UnprovenResponse::Failed(
+                            Fault::Lied,
+                            format!("the server's answer does not verify: {lie}"),
+                        )
                     }
                 },
                 Ok(Err(status)) => {

@@ -186,7 +186,8 @@ impl<'c> ShareCollector<'c> {
 
     fn lied(&mut self, place: usize, lie: &str) {
         self.client.lied(place, lie);
-        self.refusals.insert(place, (Fault::Lied, format!("its signature share does not verify: {lie}")));
+        self.refusals
+            .insert(place, (Fault::Lied, format!("the server's signature share does not verify: {lie}")));
     }
 
     /// The error when time has run out; none if nobody gave a share that may be right: then the call's own error says

@@ -53,7 +53,8 @@ pub enum Error {
         failures: Vec<Failure>,
     },
     /// A quorum has certified a verdict, but too few servers returned their shares of its token. Retrying is safe.
-    #[error("the token requires {needed} signature shares, and only {found} arrived: {}", listed(.failures))]
+    #[error("the threshold signature requires {needed} signature shares, and only {found} arrived: \
+        {}", listed(.failures))]
     TooFewShares {
         /// How many shares are required.
         needed: usize,
@@ -66,12 +67,12 @@ pub enum Error {
     #[error("the cluster rejected the request: {0}")]
     Rejected(Rejection),
     /// There is no verdict yet, so there is nothing to prove.
-    #[error("the exchange is undecided: there is nothing to prove yet")]
+    #[error("the exchange is undecided (the mail has no verdict): there is nothing to prove yet")]
     Undecided,
     /// The verdict on this exchange is based on a different sender's statement (NRO) than the one in this mail.
     #[error(
-        "the verdict is about another mail of the same exchange: its sender's statement (NRO) is {found}, this \
-         mail's is {expected}"
+        "the verdict is about another mail with the same exchange ID: its sender's signed statement (NRO) is {found}, \
+         but this mail's is {expected}"
     )]
     OtherNro {
         /// Digest of the mail's NRO.

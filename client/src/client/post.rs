@@ -79,7 +79,7 @@ impl Client {
                         }
                         Err(lie) => {
                             self.lied(place, &lie.to_string());
-                            let lie = format!("its confirmation does not verify: {lie}");
+                            let lie = format!("the server's confirmation does not verify: {lie}");
                             (UnprovenResponse::Failed(Fault::Lied, lie), LONGEST_PAUSE)
                         }
                     }

@@ -57,12 +57,15 @@ pub(super) fn outcome(
             let kept = terms.created.plus(trust.view().parameters().retention);
             if now.plus(WINDOW) < kept {
                 return Err(format!(
-                    "the server says at {now} that it has dropped evidence that must be kept until {kept}"
+                    "the server claims to have deleted the evidence, but it is only {now}, and the evidence must be \
+                     kept until {kept}"
                 ));
             }
             None
         }
-        (verdict, None) => return Err(format!("the verdict {verdict} comes without evidence")),
+        (verdict, None) => {
+            return Err(format!("the server reports the verdict {verdict} without evidence for it"));
+        }
     };
     let expected = nro.digest();
     let evidence = match named {
@@ -71,7 +74,7 @@ pub(super) fn outcome(
         Some(found) if found != expected => {
             if asker == terms.sender.key {
                 return Err(format!(
-                    "its evidence is for the sender's statement (NRO) {found}, not {expected}"
+                    "the server's evidence refers to the sender's signed statement (NRO) {found}, not {expected}"
                 ));
             }
             None
@@ -102,7 +105,7 @@ pub(super) fn proof(
     };
     let report = verify::verify(&proof, trust).map_err(|error| error.to_string())?;
     if report.exchange != exchange {
-        return Err(format!("the proof is for exchange {}, and {exchange} was asked for", report.exchange));
+        return Err(format!("the proof is for exchange {}, but {exchange} was requested", report.exchange));
     }
     if report.verdict != expected {
         return Err(format!("the server reports {expected}, but its proof is for {}", report.verdict));
@@ -130,11 +133,11 @@ where
     let evidence = Signed::<P>::parse(bytes).map_err(|error| error.to_string())?;
     let Answer { exchange: found, nro } = *evidence.payload().as_ref();
     if found != expected {
-        return Err(format!("its evidence is for exchange {found}, not {expected}"));
+        return Err(format!("the server's evidence is for exchange {found}, not {expected}"));
     }
     let found = evidence.signer().leaf_key().key_id();
     if let Some(expected) = key.filter(|key| *key != found) {
-        return Err(format!("its evidence is signed by key {found}, not {expected}"));
+        return Err(format!("the server's evidence is signed by key {found}, not {expected}"));
     }
     evidence.verify_by_chain().map_err(|error| error.to_string())?;
     Ok(nro)

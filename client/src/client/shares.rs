@@ -140,7 +140,7 @@ impl Shares {
         let leaf = *certificate.leaf();
         if leaf.exchange != self.exchange {
             return Err(format!(
-                "its quorum certificate is for exchange {}, not {}",
+                "the server's quorum certificate is for exchange {}, not {}",
                 leaf.exchange, self.exchange
             ));
         }
@@ -154,12 +154,14 @@ impl Shares {
         let found = (Digest::of(&given.nro), evidence);
         if found != (leaf.nro, leaf.evidence) {
             return Err(format!(
-                "its quorum certificate names {:?}, but it sent {found:?}",
+                "the server's quorum certificate is for the evidence digests {:?}, but the server sent {found:?}",
                 (leaf.nro, leaf.evidence)
             ));
         }
         let epoch = certificate.epoch().unwrap_or_default();
-        let view = self.trust.view_of(epoch).ok_or_else(|| format!("its votes are of epoch {epoch}"))?;
+        let view = self.trust.view_of(epoch).ok_or_else(|| {
+            format!("the server's votes are from epoch {epoch}, which is not in the trust file")
+        })?;
         certificate.check(view).map_err(|error| error.to_string())?;
         let share = Share::parse(&given.share).map_err(|error| error.to_string())?;
         Ok((

@@ -504,7 +504,7 @@ impl Watch<'_> {
                 if self.line.place() == Some(place) {
                     self.hang_up(place, Instant::now(), Duration::ZERO);
                 }
-                let message = format!("its answer does not verify: {lie}");
+                let message = format!("the server's answer does not verify: {lie}");
                 self.take(place, UnprovenResponse::Failed(Fault::Lied, message)).map(|()| None)
             }
         }

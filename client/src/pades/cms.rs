@@ -112,11 +112,11 @@ fn retagged(tag: u8, value: &[u8]) -> Vec<u8> {
 pub(super) enum VerifyError {
     #[error("it is malformed")]
     Malformed,
-    #[error("it uses an algorithm or format that is not supported")]
+    #[error("the signature uses an algorithm or format that is not supported")]
     Unsupported,
     #[error("the signed bytes were changed")]
     Digest,
-    #[error("its signature does not verify")]
+    #[error("the CMS signature does not verify")]
     Signature,
 }
 

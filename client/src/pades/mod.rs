@@ -190,12 +190,12 @@ impl Sealer {
 
     fn check_validity(&self, now: Timestamp) -> Result<(), Error> {
         match self.validity {
-            (begin, _) if now < begin => {
-                Err(Error::Configuration(format!("the seal certificate is not valid before {begin}")))
-            }
-            (_, end) if now > end => {
-                Err(Error::Configuration(format!("the seal certificate expired at {end}: renew it")))
-            }
+            (begin, _) if now < begin => Err(Error::Configuration(format!(
+                "the seal certificate (for signing PDFs) is not valid before {begin}"
+            ))),
+            (_, end) if now > end => Err(Error::Configuration(format!(
+                "the seal certificate (for signing PDFs) expired at {end}: renew it"
+            ))),
             _ => Ok(()),
         }
     }

@@ -113,7 +113,7 @@ impl Token {
         match session.find_objects(&wanted).map_err(classify)?.as_slice() {
             &[key] => Ok(Connection { session, key, _library: library }),
             keys => Err(Error::Configuration(format!(
-                "the token {:?} has {} private keys with the label {:?}; expected one",
+                "the PKCS #11 token {:?} has {} private keys with the label {:?}; expected one",
                 self.token_label,
                 keys.len(),
                 self.key_label

@@ -48,7 +48,10 @@ pub(super) async fn fetch(http: &Http, url: &Url, message: &[u8]) -> Result<Stam
     if !(asked.seconds().saturating_sub(MAX_SKEW)..=now.seconds() + MAX_SKEW)
         .contains(&checked.time.seconds())
     {
-        return Err(wrong(&format!("its time is {}, but this machine's clock says {now}", checked.time)));
+        return Err(wrong(&format!(
+            "the time stamp says {}, but this machine's clock says {now}",
+            checked.time
+        )));
     }
     let certificates = checked.signed.certificates.iter().map(|der| der.to_vec()).collect();
     Ok(Stamp { token: token.to_vec(), time: checked.time, certificates })
@@ -79,7 +82,7 @@ pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<VerifiedTimes
         return Err("its certificate is not for time stamping".to_owned());
     }
     if !x509::is_valid_at(&authority, time) {
-        return Err(format!("its certificate is not valid at {time}"));
+        return Err(format!("the time-stamp service's certificate is not valid at {time}"));
     }
     let nonce = fields.find(|field| field.is(Tag::Integer)).map(|nonce| nonce.whole);
     Ok(VerifiedTimestamp { time, signed, nonce })

@@ -211,19 +211,19 @@ impl Field {
         (report.signer, report.issuer) = (Some(x509::name(own.subject())), Some(x509::name(own.issuer())));
         if !rest.trim_ascii().is_empty() {
             return Err(broken(&format!(
-                "the file was changed after it was sealed: {} bytes were appended",
+                "the file was changed after it was sealed (signed): {} bytes were appended",
                 rest.len()
             )));
         }
         report.has_revocation_data = self.has_revocation_data;
         if let Some(token) = signed.token {
             let stamp = timestamp::check(token, signed.signature)
-                .map_err(|cause| broken(&format!("its time stamp is not valid: {cause}")))?;
+                .map_err(|cause| broken(&format!("the PDF signature's time stamp is not valid: {cause}")))?;
             if let Some(stated) =
                 self.stated_time.filter(|stated| stated.seconds().abs_diff(stamp.time.seconds()) > MAX_DELAY)
             {
                 return Err(broken(&format!(
-                    "its time stamp says {}, and it was sealed at {stated}",
+                    "the PDF signature's time stamp says {}, but its stated signing time is {stated}",
                     stamp.time
                 )));
             }
@@ -235,7 +235,9 @@ impl Field {
         if let Some(time) =
             report.timestamp.or(self.stated_time).filter(|time| !x509::is_valid_at(&own, *time))
         {
-            return Err(broken(&format!("its certificate was expired or not yet valid at {time}")));
+            return Err(broken(&format!(
+                "the PDF signer's certificate was expired or not yet valid at {time}"
+            )));
         }
         if trusted.0.is_empty() {
             return Ok(Status::Intact);
@@ -248,7 +250,7 @@ impl Field {
                 "its certificate has expired, and there is no trusted time stamp".to_owned()
             }
             Err(webpki::Error::UnknownIssuer) => "none of the given CAs issued its certificate".to_owned(),
-            Err(error) => format!("its certificate chain is not valid: {error}"),
+            Err(error) => format!("the PDF signer's certificate chain is not valid: {error}"),
         };
         Err((Status::Untrusted, problem))
     }

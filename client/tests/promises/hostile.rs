@@ -84,8 +84,9 @@ fn a_sealed_mail_is_read() {
                 "no sealed part",
                 "a header of the mail",
                 "a sealed mail begins",
-                "the container",
                 "the sealed mail",
+                "the encrypted mail",
+                "the decrypted mail",
                 "the sender's signature",
                 "the body",
             ])

@@ -39,7 +39,7 @@ async fn too_few_servers_prove_no_posting() {
         let options = Options { deadline: Duration::from_secs(seconds), ..Options::default() };
         let client = Client::new(world.trust.clone(), options).unwrap();
         let error = client.post(&world.sender, &mail).await.unwrap_err().to_string();
-        if error.contains("its confirmation does not verify") {
+        if error.contains("the server's confirmation does not verify") {
             return;
         }
         assert!(seconds < 100, "{error}");

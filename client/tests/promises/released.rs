@@ -26,7 +26,7 @@ fn a_released_program_still_makes_certified_people() {
     std::fs::copy(trust, &copy).unwrap();
     // The authority that it makes is none of that cluster's: all before the card's check succeeds.
     let refused = sdk_8b220a6::sender(&copy, folder.path(), b"Subject: hello\r\n\r\n").unwrap_err();
-    assert!(refused.to_string().contains("no trust anchor"), "{refused}");
+    assert!(refused.to_string().contains("is not a trust anchor"), "{refused}");
 }
 
 #[test]

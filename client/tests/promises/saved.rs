@@ -339,7 +339,7 @@ fn a_mistaken_file_is_called_by_its_name() {
         (
             1,
             "verify --cluster cluster.trust proof --mail mail.eml",
-            "this mail is not sealed. --mail requires the sealed mail",
+            "this mail is not sealed (encrypted). --mail requires the sealed mail",
         ),
         (
             4,

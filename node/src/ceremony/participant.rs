@@ -203,7 +203,9 @@ where
 fn checked(own: &State, transcript: Transcript) -> Result<(Ceremony, Transcript), String> {
     let (expected, found) = (own.ceremony.proposal().digest(), transcript.proposal().proposal().digest());
     if expected != found {
-        return Err(format!("it belongs to cluster proposal {found}, but this server's is {expected}"));
+        return Err(format!(
+            "the key ceremony transcript belongs to cluster proposal {found}, but this server's is {expected}"
+        ));
     }
     let (ceremony, _) = transcript.check().map_err(|error| error.to_string())?;
     Ok((ceremony, transcript))
@@ -240,9 +242,12 @@ mod tests {
         let other = state(&world, "another");
         let foreign = refused(&other, &made);
         let own = other.ceremony.proposal().digest().to_string();
-        assert!(foreign.contains("it belongs to cluster proposal") && foreign.contains(&own), "{foreign}");
+        assert!(
+            foreign.contains("transcript belongs to cluster proposal") && foreign.contains(&own),
+            "{foreign}"
+        );
         let unfinished = refused(&state(&world, "ours"), &unfinished);
-        assert!(unfinished.contains("ends before the token"), "{unfinished}");
+        assert!(unfinished.contains("ends before the threshold signature"), "{unfinished}");
     }
 
     #[tokio::test]

@@ -45,25 +45,25 @@ pub enum Error {
     Short { expected: u64, found: u64 },
     #[error("{found} trailing bytes")]
     Trailing { found: usize },
-    #[error("expected a flag of 0 or 1, found {found}")]
+    #[error("expected an encoded flag of 0 or 1, found {found}")]
     Flag { found: u8 },
-    #[error("expected a kind from 0 to {expected}, found {found}")]
+    #[error("expected a type tag from 0 to {expected}, found {found}")]
     Kind { expected: u8, found: u8 },
     #[error("expected a Unix time in milliseconds, found {found}")]
     Time { found: u64 },
     #[error("version {expected} expected, {found} found")]
     Version { expected: u8, found: u8 },
-    #[error("at most {expected} items expected, {found} found")]
+    #[error("expected a list of at most {expected} items, found {found}")]
     TooMany { expected: u64, found: u64 },
     #[error("expected IDs in ascending order, found {found} after {last}")]
     Order { last: u64, found: u64 },
     #[error("voter {found} is not a member")]
     UnknownVoter { found: u64 },
-    #[error("a set of voters is empty")]
+    #[error("the Raft membership has an empty set of voters")]
     NoVoters,
     #[error("text is not UTF-8")]
     Text,
-    #[error("text of at most {expected} bytes expected, {found} found")]
+    #[error("expected a string of at most {expected} bytes, found {found} bytes")]
     LongText { expected: usize, found: usize },
 }
 
@@ -446,7 +446,7 @@ pub(super) mod tests {
             Err(Error::Trailing { found: 1 })
         );
         let flag = Vote::decode(changed(16, 2)).unwrap_err();
-        assert_eq!(flag.to_string(), "expected a flag of 0 or 1, found 2, at byte 17");
+        assert_eq!(flag.to_string(), "expected an encoded flag of 0 or 1, found 2, at byte 17");
         assert_eq!(flag.problem(), Error::Flag { found: 2 });
 
         let membership = |text: &str| Membership::decode(hex::decode(text).unwrap()).map_err(Error::problem);

@@ -69,7 +69,7 @@ pub enum Violation {
     AlreadyElected { term: u64, found: u64 },
     #[error("{what} is {found}, at most {MAX_NUMBER} expected")]
     TooGreat { what: &'static str, found: u64 },
-    #[error("the term is {found}, and at most {latest} expected")]
+    #[error("the term is {found}, which is implausibly high: expected at most {latest}")]
     FarAhead { latest: u64, found: u64 },
     #[error("node {found} is not a member of the current configuration")]
     NoMember { found: u64 },
@@ -94,7 +94,8 @@ pub enum Violation {
     #[error("entry {found} conflicts with the log that is committed here up to entry {committed}")]
     Rewrites { committed: String, found: String },
     #[error(
-        "entry {index} is out of term order: it is from {found}, follows {last}, and its leader is at {leader}"
+        "entry {index} is out of term order: it was written by leader {found}, follows an entry of {last}, and was \
+         sent by {leader}"
     )]
     WrongTerm { index: u64, found: String, last: String, leader: String },
     #[error(

@@ -42,7 +42,9 @@ pub enum Error {
     #[error("this server is not the leader; the leader is {}", describe(leader.as_ref()))]
     NotLeader { leader: Option<Leader> },
     /// No majority confirmed it in time. The proposal may still be applied.
-    #[error("no majority of the cluster confirmed this within {waited_millis} ms; it may still be applied")]
+    #[error(
+        "no majority of the cluster confirmed the request within {waited_millis} ms; it may still be applied"
+    )]
     Unavailable { waited_millis: u128 },
     #[error("a proposal of {found} bytes is too large; the limit is {expected}")]
     TooLarge { expected: usize, found: usize },
@@ -370,7 +372,8 @@ impl Handle {
         lost.map(|lost| {
             let applied = self.status().applied_index;
             format!(
-                "its ledger was lost and is being restored from a snapshot: at entry {applied} of {}",
+                "this server's ledger (state machine) was lost and is being restored from a snapshot: at entry \
+                 {applied} of {}",
                 lost.index
             )
         })

@@ -341,7 +341,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
             && first.log_id.index != request.prev_log_id.map_or(0, |before| before.index.saturating_add(1))
         {
             return Err(failed(&Error::Refused(format!(
-                "the entries after {:?} are purged",
+                "the Raft log entries after {:?} are purged",
                 request.prev_log_id
             ))));
         }

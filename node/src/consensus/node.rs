@@ -136,7 +136,7 @@ pub async fn start<M: Machine, T: Transport>(
     if let Some(lost) = *recovering.borrow() {
         warn!(
             entry = lost.index,
-            "the ledger was lost and the Raft log is already purged: waiting for a snapshot"
+            "the ledger (state machine) was lost and the Raft log is already purged: waiting for a snapshot"
         );
     }
     let machine = machine as Arc<dyn Snapshots>;

@@ -63,7 +63,9 @@ pub enum Error {
     /// It is not known whether the entry was ordered: the ledger will tell.
     #[error("the entry may not have been committed: {0}")]
     Unknown(String),
-    #[error("this exchange belongs to the next epoch, whose members decide it")]
+    #[error(
+        "this exchange belongs to the next epoch: the members of the new cluster configuration decide it"
+    )]
     NextEpoch,
     #[error("the server is shutting down")]
     Stopped,

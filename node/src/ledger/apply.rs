@@ -88,9 +88,11 @@ pub enum Outcome {
 pub enum InvalidEntry {
     #[error("the entry's header: {0}")]
     Head(#[from] SignerError),
-    #[error("the entry has sequence {found}, expected {expected}")]
+    #[error("the log entry has sequence number {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
-    #[error("the entry follows {found}, but the last entry's header is {expected}")]
+    #[error(
+        "the log entry names {found} as its predecessor's hash, but the last entry's header has the hash {expected}"
+    )]
     Previous { expected: Digest, found: Digest },
     #[error("the entry's timestamp {found} is before the previous entry's, {last}")]
     Time { last: Timestamp, found: Timestamp },

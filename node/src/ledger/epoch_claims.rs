@@ -34,7 +34,12 @@ pub struct ClaimedExchanges {
 }
 
 fn damaged(problem: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("invalid list of claimed exchanges: {problem}"))
+    io::Error::new(
+        ErrorKind::InvalidData,
+        format!(
+            "invalid list of claimed exchanges (those that a member has voted on, or still may): {problem}"
+        ),
+    )
 }
 
 impl ClaimedExchanges {

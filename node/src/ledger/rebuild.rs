@@ -199,7 +199,8 @@ impl Rebuild {
         }
         if (sequence > 0 && block.index <= index) || block.time < time || block.time > self.state.time {
             return Err(wrong(format!(
-                "block {} has index {} and time {}, out of order after index {index} and time {time}, or beyond {}",
+                "the snapshot's block {} has index {} and time {}: it must follow index {index} and time {time}, and \
+                 not be later than {}",
                 block.sequence, block.index, block.time, self.state.time
             )));
         }
@@ -207,7 +208,7 @@ impl Rebuild {
         for leaf in &block.leaves {
             if leaf.round == Round::FIRST && leaf.time != block.time {
                 return Err(wrong(format!(
-                    "exchange {} has time {}, but its block has {}",
+                    "exchange {} has time {}, but the snapshot's block that contains it has {}",
                     leaf.exchange, leaf.time, block.time
                 )));
             }
@@ -216,17 +217,21 @@ impl Rebuild {
         let (size, root) = (self.progress.log.size(), self.progress.log.root());
         if (block.log_size, block.log_root) != (size, root) {
             return Err(wrong(format!(
-                "block {} declares log size {} and root {}, but its leaves give {size} and {root}",
+                "the snapshot's block {} declares log size {} and Merkle root {}, but its leaves give {size} and \
+                 {root}",
                 block.sequence, block.log_size, block.log_root
             )));
         }
         if block.raised < self.progress.raised {
-            return Err(wrong(format!("block {} lowers the cluster's feature level", block.sequence)));
+            return Err(wrong(format!(
+                "the snapshot's block {} lowers the cluster's feature level",
+                block.sequence
+            )));
         }
         let history = block.history_behind(&self.progress.led.1);
         if block.history != history {
             return Err(wrong(format!(
-                "block {} declares the history digest {}, but the previous block leads to {history}",
+                "the snapshot's block {} declares the history digest {}, but the previous block leads to {history}",
                 block.sequence, block.history
             )));
         }
@@ -249,13 +254,13 @@ impl Rebuild {
             ((self.progress.last.0, self.progress.place), (exchange.sequence, exchange.place));
         if expected != found {
             return Err(wrong(format!(
-                "exchange {id} declares block and position {found:?}, expected {expected:?}"
+                "the snapshot's record of exchange {id} declares block and position {found:?}, expected {expected:?}"
             )));
         }
         let leaf = self.progress.awaited.pop_front();
         if leaf != Some(exchange.leaf) {
             return Err(wrong(format!(
-                "exchange {id} has the leaf {:?}, and its block has {leaf:?}",
+                "the snapshot's record of exchange {id} has the Merkle leaf {:?}, but its block has {leaf:?}",
                 exchange.leaf
             )));
         }
@@ -267,7 +272,8 @@ impl Rebuild {
                     ((exchange.leaf.nro, exchange.leaf.evidence), (Digest::of(&exchange.nro), evidence));
                 if expected != found {
                     return Err(wrong(format!(
-                        "exchange {id} has the evidence {found:?}, and its leaf names {expected:?}"
+                        "the snapshot's record of exchange {id} has the evidence digests {found:?}, but its Merkle \
+                         leaf names {expected:?}"
                     )));
                 }
             }
@@ -276,8 +282,8 @@ impl Rebuild {
                 let bytes = exchange.nro.len().saturating_add(exchange.evidence.as_ref().map_or(0, Vec::len));
                 if bytes > 0 || when < due || when > self.latest {
                     return Err(wrong(format!(
-                        "exchange {id} lacks its evidence, deleted at {when}, although retention lasts until {due}; \
-                         no entry can be later than {}",
+                        "exchange {id} in the snapshot lacks its evidence, deleted at {when}, but deletion is allowed \
+                         only between the end of retention, {due}, and {}",
                         self.latest
                     )));
                 }
@@ -302,7 +308,8 @@ impl Rebuild {
         // Without any entry there is no time either.
         if expected != found || self.progress.last.2 != self.state.time {
             return Err(wrong(format!(
-                "the snapshot's state declares {expected:?} at {}, but its blocks give {found:?} at {}",
+                "the snapshot's state declares the log position {expected:?} at time {}, but its blocks give {found:?} \
+                 at {}",
                 self.state.time, self.progress.last.2
             )));
         }

@@ -50,24 +50,25 @@ use crate::messages::signer::{SignerError, signed_by};
 pub enum Error {
     #[error("NRO: {0}")]
     Nro(cose::Error),
-    #[error("exchange {0} has no first round")]
+    #[error("exchange {0} has no first voting round")]
     NoFirst(ExchangeId),
-    #[error("exchange {0} is already decided in the same entry")]
+    #[error("exchange {0} is already decided in the same log entry")]
     SameEntry(ExchangeId),
     #[error("exchange {0} has reached the maximum number of voting rounds")]
     NoMore(ExchangeId),
     #[error("statement {place}: {source}")]
     Statement { place: usize, source: cose::Error },
     /// The statements do not stand in ascending order of their signers, so that one may be there twice.
-    #[error("statement {place} is out of order: its signer {found} must come after {before}")]
+    #[error("round-change statement {place} is out of order: its signer {found} must come after {before}")]
     Order { place: usize, before: KeyId, found: KeyId },
     #[error("statement {place}: {source}")]
     Signer { place: usize, source: SignerError },
     #[error(
-        "statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for {expected}"
+        "round-change statement {place} is about exchange {found}, but the sender's signed evidence (NRO) is for \
+         {expected}"
     )]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
-    #[error("statement {place} is for round {found}, expected {expected}")]
+    #[error("round-change statement {place} is for voting round {found}, expected {expected}")]
     Round { place: usize, expected: Round, found: Round },
     #[error("{found} statements, but {needed} are required")]
     Count { needed: usize, found: usize },
@@ -75,14 +76,15 @@ pub enum Error {
     Certificate { place: usize, source: vote::Error },
     #[error("{verdict} at {time}: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
-    #[error("the quorum certificate refers to {expected:?}, but {found:?} was submitted")]
+    #[error("the quorum certificate refers to the evidence {expected:?}, but {found:?} was submitted")]
     ForeignEvidence {
         /// The digests that the leaf names: of the NRO and of the evidence.
         expected: (Digest, Option<Digest>),
         found: (Digest, Option<Digest>),
     },
     #[error(
-        "nothing to decide at {time}: no receipt in time, no withdrawal, no refusal, and expiry is due at {due}"
+        "no verdict is possible at {time}: the mail has no timely receipt, withdrawal or refusal, and expires only at \
+         {due}"
     )]
     Nothing { time: Timestamp, due: Timestamp },
 }

@@ -70,7 +70,7 @@ pub enum Error {
     Sender(#[from] machine::Error),
     #[error(transparent)]
     Record(#[from] ledger::Error),
-    #[error("record of kind {found:?} found, expected {expected}")]
+    #[error("the snapshot has a record of kind {found:?}, expected {expected}")]
     Kind { expected: &'static str, found: Option<u8> },
     #[error(
         "the snapshot is dated {found}, but the local time is {expected}: more than the allowed clock skew ahead"
@@ -80,13 +80,14 @@ pub enum Error {
         are required", SIGNATURES_TIME.as_secs())]
     NotVouched { root: LogRoot, expected: usize, found: usize },
     #[error(
-        "{found} other members have committed entry {index} with the snapshot's history and last header, but \
-         {expected} are required"
+        "only {found} other members have committed entry {index} with the same history as the snapshot, but {expected} \
+         are required"
     )]
     NotCommitted { index: u64, expected: usize, found: usize },
     #[error("the snapshot's last block is from entry {found}, but it claims to end at entry {expected}")]
     Beyond { expected: u64, found: u64 },
-    #[error("exchange {exchange} comes with round {found}, after {} rounds", last.map_or(0, Round::get))]
+    #[error("the snapshot has voting round {found} of exchange {exchange} out of order, after {} \
+        rounds", last.map_or(0, Round::get))]
     Round { exchange: ExchangeId, last: Option<Round>, found: Round },
     #[error("fork detected: the snapshot has the log {found:?}, but this server has {expected:?}")]
     Fork { expected: LogRoot, found: LogRoot },

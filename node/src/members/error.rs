@@ -42,7 +42,11 @@ pub fn too_late(expires: Timestamp, time: Timestamp) -> Status {
 }
 
 pub fn too_early(time: Timestamp) -> Status {
-    precondition("too_early", format!("at {time} the exchange can't expire yet"), &[])
+    precondition(
+        "too_early",
+        format!("at {time} the exchange can't expire yet: its deadline and grace period have not passed"),
+        &[],
+    )
 }
 
 /// The caller is no party of the exchange.

@@ -39,7 +39,7 @@ pub enum ShareOrToken {
 pub enum NoShare {
     #[error("{0}")]
     None(String),
-    #[error("it has no quorum certificate yet, or may not sign")]
+    #[error("the member has no quorum certificate yet, or may not sign")]
     Nothing,
     #[error("the response is not a valid signature share: {problem}")]
     Malformed { bytes: Vec<u8>, problem: String },

@@ -27,11 +27,11 @@ of_view!(Vote, Acknowledgement, Statement, Head);
 /// Why something was not signed by a member of this view.
 #[derive(Debug, thiserror::Error)]
 pub enum SignerError {
-    #[error("it belongs to cluster {found}, expected {expected}")]
+    #[error("the signed message belongs to cluster {found}, expected {expected}")]
     Cluster { expected: ClusterId, found: ClusterId },
-    #[error("it belongs to epoch {found}, expected {expected}")]
+    #[error("the signed message belongs to epoch {found}, expected {expected}")]
     Epoch { expected: u32, found: u32 },
-    #[error("it is signed by {0}, which is not a member")]
+    #[error("the message is signed by {0}, which is not a member")]
     NoMember(KeyId),
     #[error(transparent)]
     Signature(#[from] cose::Error),

@@ -364,13 +364,13 @@ async fn bring_in(
     let deadline = Signed::<Nro>::parse(&demand.nro).ok().map(|nro| nro.payload().terms.expires);
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "a resubmitted request is in the log");
+            info!(%exchange, "a request that was resubmitted after a log truncation is in the log again");
             Ok(None)
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "a resubmitted request was rejected: expiry will be proposed \
-                after its deadline");
+            warn!(%exchange, ?deadline, "a request that was resubmitted after a log truncation was rejected: expiry \
+                will be proposed after its deadline");
             // What is wrong with a certificate may name its person.
             debug!(%exchange, problem, "reason for the rejection");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))
@@ -388,12 +388,15 @@ async fn expire(
 ) -> Result<Option<Turn>, Error> {
     let demand = PartyCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
-        Handed::Decided => info!(%exchange, "the log has a verdict for the exchange of a rejected request"),
+        Handed::Decided => {
+            info!(%exchange, "a request was rejected after a log truncation, but its exchange now has a verdict in the \
+                log")
+        }
         Handed::Missing => {
             return Ok(Some(Turn { from: clock::now(), exchange, expires: Some(deadline) }));
         }
         Handed::Refused(problem) => {
-            warn!(%exchange, "failed to propose expiry after a rejected request");
+            warn!(%exchange, "failed to propose that a mail expires, after its resubmitted request was rejected");
             debug!(%exchange, problem, "reason why it did not expire");
         }
     }

@@ -140,8 +140,8 @@ impl Service {
             if blamed {
                 warn!(
                     member = member.name,
-                    "a member is still blamed for earlier misbehaviour, and is asked last for \
-                    signature shares"
+                    "a member is still marked as faulty (blamed) for earlier misbehaviour, and is asked last for \
+                     signature shares"
                 );
             }
         }
@@ -256,8 +256,8 @@ impl Handle {
             records
         };
         let name = self.0.name(&member);
-        warn!(member = name, %by, records, "an operator cleared the blame against a member: it is treated \
-            normally again");
+        warn!(member = name, %by, records, "an operator cleared a member's record of misbehaviour (blame): the member \
+            is treated normally again");
         metrics::blamed(&name, false);
         self.0.tell();
         self.flush().await?;
@@ -320,7 +320,7 @@ impl Handle {
                 member = member.name,
                 kind = kind.word(),
                 subject,
-                "a member sent invalid data: it is blamed, and asked last for signature shares"
+                "a member sent invalid data: it is marked as faulty (blamed), and asked last for signature shares"
             );
         }
         self.0.keep(member.key_id(), kind, subject, bytes.to_vec());

@@ -122,7 +122,8 @@ impl PendingShare {
 
 fn of_verdict(answer: ShareReply, verdict: Verdict) -> Result<ShareOrToken, NoShare> {
     let (found, gift) = answer?;
-    let other = || NoShare::None(format!("it is for the verdict {found}, not for {verdict}"));
+    let other =
+        || NoShare::None(format!("the signature share is for the verdict {found}, not for {verdict}"));
     if found == verdict { Ok(gift) } else { Err(other()) }
 }
 

@@ -37,7 +37,7 @@ use crate::store::{IdPage, Ledger, VerifiedToken};
 pub enum UnlockError {
     #[error(transparent)]
     Share(#[from] keys::Error),
-    #[error("this server cannot sign for another reason: {0}")]
+    #[error("the key share is unlocked, but this server still cannot sign: {0}")]
     Closed(String),
 }
 

@@ -46,19 +46,19 @@ impl SigningState {
                 "the cluster key was generated without this server; it needs a key share from a resharing"
                     .into(),
             ),
-            Self::Damaged { problem } => Some(format!("its key share is damaged: {problem}")),
+            Self::Damaged { problem } => Some(format!("this server's key share is damaged: {problem}")),
             Self::Lost { expected, found } => Some(format!(
-                "the key share is bound to witness database {expected}, but found {}; this server needs a new key \
-                 share",
+                "the key share is bound to the signing record (witness database) {expected}, but found {}; this server \
+                 needs a new key share",
                 found.as_deref().unwrap_or("none")
             )),
             Self::Waits { told, needed } => Some(format!(
-                "it is waiting for members to confirm that it was not rolled back: {told} of {needed} have, itself \
-                 included"
+                "this server is waiting for members to confirm that it was not rolled back: {told} of {needed} have, \
+                 itself included"
             )),
             Self::RolledBack { own, found } => Some(format!(
-                "it was rolled back: its witness database ends at signature number {own}, but members have its \
-                 signature number {found}; this server needs a new key share"
+                "this server was rolled back: its own records end at signature number {own}, but other members have \
+                 its signature number {found}; this server needs a new key share"
             )),
         }
     }

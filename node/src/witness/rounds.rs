@@ -260,7 +260,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
         }
     }
     Err(format!(
-        "the {} statements for voting round {next} do not determine a verdict",
+        "the {} members' round-change statements for voting round {next} do not determine a verdict",
         collected.statements.len()
     ))
 }

@@ -13,19 +13,23 @@ use crate::ledger::Block;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("already voted for verdict record {held} in round {round}, so cannot vote for {asked}")]
+    #[error(
+        "this server already voted for verdict record {held} in round {round}, so cannot vote for {asked}"
+    )]
     AlreadyVoted { round: Round, held: Digest, asked: Digest },
-    #[error("already promised round {promised}, so cannot sign in round {asked}")]
+    #[error(
+        "this server has promised not to sign before voting round {promised}, so cannot sign in round {asked}"
+    )]
     Promised { promised: Round, asked: Round },
     #[error("the entry's timestamp is {time}, but it arrived at {seen}: more than {skew} apart")]
     NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
-    #[error("the arrival time of the entry dated {time} is unknown")]
+    #[error("this server does not know the arrival time of the log entry dated {time}")]
     NeverSeen { time: Timestamp },
-    #[error("a receipt arrived in time, at {seen}, but the proposed verdict is Expired")]
+    #[error("the recipient's receipt arrived in time, at {seen}, but the proposed verdict is Expired")]
     ReceiptSeen { seen: Timestamp },
     #[error(
-        "already signed the evidence log of size {held} with root {held_root}, so cannot sign size {asked} with root \
-         {asked_root}"
+        "this server already signed the evidence log of size {held} with root {held_root}, so cannot sign size {asked} \
+         with root {asked_root}"
     )]
     NotLonger { held: u64, held_root: Digest, asked: u64, asked_root: Digest },
     #[error("no quorum certificate is stored for this exchange")]
@@ -34,11 +38,15 @@ pub enum Refusal {
         "{found} members have acknowledged the quorum certificate of round {round}, but {needed} are required"
     )]
     NotAcknowledged { round: Round, needed: usize, found: usize },
-    #[error("already acknowledged verdict record {held} in round {round}, so cannot acknowledge {asked}")]
+    #[error(
+        "this server already acknowledged verdict record {held} in round {round}, so cannot acknowledge {asked}"
+    )]
     AlreadyAcknowledged { round: Round, held: Digest, asked: Digest },
-    #[error("this applies only to voting rounds after the first, not to round {asked}")]
+    #[error("this request applies only to voting rounds after the first, not to round {asked}")]
     FirstRound { asked: Round },
-    #[error("a statement for round {asked} was requested, but the last round in the log is {last}")]
+    #[error(
+        "a round-change statement for voting round {asked} was requested, but the last round in the log is {last}"
+    )]
     NotNext {
         /// The exchange's last round in the applied log; none if it has none.
         last: u32,
@@ -46,12 +54,13 @@ pub enum Refusal {
     },
     #[error("the current voting round has been open for {waited}, and times out only after {patience}")]
     TooSoon { waited: Span, patience: Span },
-    #[error("the exchange is already decided: this server has its token")]
+    #[error("the exchange is already decided: this server has its threshold signature")]
     Decided,
     #[error("the stored quorum certificate of round {round} belongs to a different log than this ledger's")]
     Elsewhere { round: Round },
     #[error(
-        "nothing to decide yet: no quorum certificate, no receipt in time, no withdrawal, no refusal, no expiry"
+        "no verdict is possible yet: the mail has no quorum certificate, timely receipt, withdrawal or refusal, and \
+         has not expired"
     )]
     NothingYet,
     #[error("the exchange was created in another epoch, whose members decide it")]

@@ -111,7 +111,7 @@ const ROLLED_BACK: &[u8] = b"rolled back";
 pub enum Error {
     #[error("witness database: {0}")]
     Store(#[from] store::Error),
-    #[error("a record in the witness database is damaged: {0}")]
+    #[error("a record in the witness database (what this server has signed) is damaged: {0}")]
     Damaged(String),
     #[error(transparent)]
     Share(#[from] keys::Error),

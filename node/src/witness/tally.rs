@@ -87,11 +87,13 @@ pub fn root(block: &Block, leaves: &LeafSet) -> Digest {
 pub enum Problem {
     #[error(transparent)]
     Signer(#[from] SignerError),
-    #[error("the vote is on entry {found}, expected {expected}")]
+    #[error("the vote is on log entry {found}, expected {expected}")]
     Sequence { expected: u64, found: u64 },
-    #[error("the vote's ballot has root {expected}, but the listed leaves give {found}")]
+    #[error("the vote is signed for the Merkle root {expected}, but the verdicts that it lists give {found}")]
     Ballot { expected: Digest, found: Digest },
-    #[error("the acknowledgement is for leaf {found} in round {round}, which is not in the entry")]
+    #[error(
+        "the acknowledgement is for verdict record {found} in voting round {round}, which is not in the log entry"
+    )]
     NoLeaf { round: Round, found: Digest },
     #[error("{}", contradiction(both))]
     Equivocation { both: Box<[Signed<Vote>; 2]> },
@@ -114,7 +116,8 @@ fn contradiction(both: &[Signed<Vote>; 2]) -> String {
     let [first, second] = both.each_ref().map(Signed::payload);
     let (one, other) = ((first.ballot, first.log_root), (second.ballot, second.log_root));
     format!(
-        "equivocation: {} signed ballot {} with log root {}, and ballot {} with log root {}, for the same entry",
+        "equivocation: {} signed two votes for the same entry: ballot {} with log root {}, and ballot {} with log root \
+         {}",
         both[0].signer(),
         one.0,
         one.1,

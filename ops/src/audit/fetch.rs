@@ -361,7 +361,7 @@ fn to_read(sources: Vec<AuditInput>, faults: usize) -> (Vec<AuditInput>, Vec<Mis
         sources.into_iter().partition(|source| length(source) <= longest);
     let made_up = made_up.into_iter().map(|source| {
         let reason = format!(
-            "its log has {} bytes, far more than the other servers' logs, and was skipped",
+            "this server's log has {} bytes, far more than the other servers' logs, and was skipped",
             length(&source)
         );
         MissingLog { node: source.name, reason }

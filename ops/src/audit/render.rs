@@ -101,7 +101,7 @@ fn epoch_text(epoch: &AuditedEpoch) -> String {
         let unproven = unproven(log);
         if unproven > 0 {
             text.push_str(&format!(
-                "\nthe log of {} has {unproven} leaves that no signature covers\n",
+                "\nthe log of {} has {unproven} log records that no signature covers\n",
                 log.name
             ));
         }

@@ -163,7 +163,7 @@ fn it_is_not_said_to_hold_what_nothing_signed_speaks_for() {
     assert_eq!(report.state, AuditResult::Clean);
     let texts = [table(&report), crate::evidence::table(&report.newest.logs[0].verification)];
     for text in texts {
-        assert!(text.contains("no signature covers") && text.contains(" 2 leaves"), "{text}");
+        assert!(text.contains("no signature covers") && text.contains(" 2 log records"), "{text}");
         assert!(!text.contains("the log is valid") && !text.contains("all logs are valid"), "{text}");
     }
 }

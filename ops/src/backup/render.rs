@@ -44,7 +44,7 @@ pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
         let (path, node, bytes) = (file.path.display(), &file.node, file.bytes);
         text.push_str(&match file.leaves {
             Some(new) => format!(
-                "{path}: {new} new leaves of epoch {epoch} from {node}, {size} in all; {bytes} bytes\n"
+                "{path}: {new} new log records of epoch {epoch} from {node}, {size} in all; {bytes} bytes\n"
             ),
             None => {
                 format!("{path}: {records} verdict records of epoch {epoch} from {node}; {bytes} bytes\n")
@@ -55,7 +55,7 @@ pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
         text.push_str(&format!("epoch {epoch} is INCOMPLETE: {}\n", gap.reason));
     } else if new.is_empty() {
         text.push_str(&format!(
-            "nothing is new: all {size} leaves{} of epoch {epoch} are already saved\n",
+            "nothing is new: all {size} log records{} of epoch {epoch} are already saved\n",
             and(*records)
         ));
     }

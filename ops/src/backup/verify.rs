@@ -126,10 +126,13 @@ fn verify_log(
         let continues = starts.get(&from).is_some_and(|logs| logs.contains(&part.header.log));
         let gap = match &longest {
             _ if from == 0 || continues => None,
-            None => Some(format!("the file starts at leaf {from}, and the earlier leaves are missing")),
-            Some(before) if epoch.size < from => {
-                Some(format!("leaves {} to {from} are missing between {before} and this file", epoch.size))
+            None => {
+                Some(format!("the file starts at log record {from}, and the earlier records are missing"))
             }
+            Some(before) if epoch.size < from => Some(format!(
+                "log records {} to {from} are missing between {before} and this file",
+                epoch.size
+            )),
             Some(before) => Some(format!("the file does not continue the log in {before}")),
         };
         let mut observe = |log: &Frontier| {

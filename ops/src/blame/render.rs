@@ -60,8 +60,10 @@ pub fn cleared(member: &str, said: &[MemberResponse<u64>]) -> String {
     let mut text = String::new();
     for (node, answer) in said {
         text.push_str(&match answer {
-            Ok(0) => format!("{node}: no blame was recorded against {member}\n"),
-            Ok(records) => format!("{node}: cleared {records} kinds of blame against {member}\n"),
+            Ok(0) => format!("{node}: no misbehaviour (blame) was recorded against {member}\n"),
+            Ok(records) => {
+                format!("{node}: cleared {records} kinds of recorded misbehaviour (blame) against {member}\n")
+            }
             Err(error) => format!("{node}: not cleared: {error}\n"),
         });
     }

@@ -181,7 +181,8 @@ fn what_came_of_clearing_is_told_for_each_node() {
     let text = cleared("n4", &said);
     assert_eq!(text.lines().count(), 3);
     assert!(
-        text.contains("n1: cleared 2 kinds of blame against n4") && text.contains("n3: not cleared: gone"),
+        text.contains("n1: cleared 2 kinds of recorded misbehaviour (blame) against n4")
+            && text.contains("n3: not cleared: gone"),
         "{text}"
     );
 }

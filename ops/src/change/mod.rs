@@ -60,7 +60,8 @@ pub enum Error {
     },
     /// A member does not say where its next server will be.
     #[error(
-        "can't get the server card of {name} for the next epoch: {problem}. Start that server, or replace it first"
+        "can't get the server card (its public key and address) of {name} for the next epoch: {problem}. Start that \
+         server, or replace it first"
     )]
     NoCard { name: String, problem: String },
     /// A card, a key or a certificate is none.

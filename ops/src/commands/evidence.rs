@@ -83,7 +83,7 @@ impl RunCommand for Evidence {
                     .unwrap_or_default();
                 let _ = writeln!(
                     io::stderr(),
-                    "{}: {} leaves{resumed}, up to entry {} of epoch {}; {} bytes",
+                    "{}: {} log records{resumed}, up to entry {} of epoch {}; {} bytes",
                     done.node,
                     done.size,
                     done.sequence,

@@ -109,7 +109,7 @@ impl RunCommand for Exchange {
                     let epoch = listed.epoch;
                     let _ = writeln!(
                         io::stderr(),
-                        "this is epoch {epoch} only; `exchange show` searches all epochs"
+                        "this list covers epoch {epoch} only; `exchange show` searches all epochs"
                     );
                 }
                 if let Some(cursor) = listed.cursor.filter(|_| output.is_for_people()) {

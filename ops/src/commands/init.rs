@@ -76,7 +76,7 @@ fn summary(made: &CreatedCluster) -> String {
         quorum.spare()
     ));
     text.push_str(&if quorum.f() > 0 {
-        format!("{} may be compromised without harm.\n", count(quorum.f(), "server"))
+        format!("The cluster stays safe with up to {} compromised.\n", count(quorum.f(), "server"))
     } else {
         "It is crash-tolerant only: a single compromised server can break its guarantees. Tolerating one requires at \
          least 4 servers.\n".into()

@@ -89,7 +89,7 @@ impl RunCommand for Upgrade {
                     error @ Error::Refused(_) => ExitError::new(TEMPORARY_FAILURE, error).into(),
                     error => anyhow::Error::from(error),
                 })?;
-                print(&format!("the cluster is at level {raised}\n"))?;
+                print(&format!("the cluster is at feature level {raised}\n"))?;
                 Ok(ExitCode::SUCCESS)
             }
         }

@@ -144,7 +144,7 @@ fn share(config: &Config) -> Finding {
             Severity::Warning,
             what,
             name,
-            format!("encrypted, but the passphrase file {} is missing", file.display()),
+            format!("the key share is encrypted, but the passphrase file {} is missing", file.display()),
             "create the passphrase file, or unlock the key share after each start: `fairpostctl share open`",
         ),
         (_, None) => Finding::ok(what, name, "encrypted; must be unlocked manually after each start"),

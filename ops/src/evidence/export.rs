@@ -271,7 +271,7 @@ async fn begin(
                 | tonic::Code::Unauthenticated
                 | tonic::Code::InvalidArgument => Error::Refused { node: node(), reason },
                 tonic::Code::Unimplemented => {
-                    let reason = format!("it runs a version that has no evidence export ({reason})");
+                    let reason = format!("the server runs a version that has no evidence export ({reason})");
                     Error::Refused { node: node(), reason }
                 }
                 tonic::Code::FailedPrecondition => Error::Lacks { node: node(), reason },

@@ -133,11 +133,12 @@ impl EpochExtent {
             (_, None, _) if self.replaces_log => return None,
             (None, ..) => "its log is missing".to_owned(),
             (Some(size), Some(all), _) if size < all => {
-                format!("its log ends early, after {size} of {all} leaves")
+                format!("the server's log ends early, after {size} of {all} records")
             }
             (Some(size), None, Some(least)) if size < least => {
                 format!(
-                    "its log ends early, after {size} leaves; the next epoch's configuration records at least {least}"
+                    "the server's log ends early, after {size} records; the next epoch's configuration says that it \
+                     has at least {least}"
                 )
             }
             _ => return None,

@@ -119,7 +119,13 @@ pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<ExchangeList, 
             exchanges.extend(answer.exchanges.iter().map(ExchangeRow::new));
             // The log only grows, and so does the place in it.
             if !answer.cursor.is_empty() && answer.cursor <= cursor {
-                return Err((format!("the listing from {} makes no progress", member.name), true));
+                return Err((
+                    format!(
+                        "the listing from {} makes no progress: its pagination cursor does not advance",
+                        member.name
+                    ),
+                    true,
+                ));
             }
             cursor = answer.cursor;
             if cursor.is_empty() || exchanges.len() >= list.limit as usize {

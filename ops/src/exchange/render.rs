@@ -33,7 +33,7 @@ fn found(show: &ExchangeReport) -> String {
         "verdict   {}\n",
         match (show.verdict, show.decided) {
             (Some(verdict), true) => verdict.to_owned(),
-            (Some(verdict), false) => format!("{verdict}, provisional: there is no token yet"),
+            (Some(verdict), false) => format!("{verdict}, provisional: there is no threshold signature yet"),
             (None, _) => "the servers do not agree on one".to_owned(),
         }
     );

@@ -244,7 +244,7 @@ fn differences(answers: &[(&str, &ExchangeDetails)]) -> Vec<String> {
             || round.index != reference.index && is_logged(round, reference)
         {
             found.push(format!(
-                "{first} has {} as leaf {}, and {node} has {} as leaf {}",
+                "{first} has the verdict {} as log record {}, but {node} has {} as record {}",
                 shown(reference.verdict),
                 reference.index,
                 shown(round.verdict),
@@ -292,7 +292,7 @@ fn why(view: &View, answers: &[(&str, &ExchangeDetails)]) -> Option<String> {
         if seen.is_empty() {
             return None;
         }
-        return Some(format!("{} saw a receipt, but no log entry records it", seen.join(", ")));
+        return Some(format!("{} saw the recipient's receipt, but no log entry records it", seen.join(", ")));
     };
     let rounds: Vec<&ExchangeRound> = answers
         .iter()

@@ -80,7 +80,10 @@ fn a_silent_node_and_one_that_differs_are_pointed_out() {
     (other.rounds[0].verdict, other.rounds[0].leaf) = (3, vec![2; 32]);
     let show = shown([Some(answer()), Some(other), Some(answer()), Some(answer())]);
     assert_eq!((show.outcome().exit_code(), show.verdict), (2, None));
-    assert_eq!(show.differences, ["n1 has released as leaf 7, and n2 has refused as leaf 7"]);
+    assert_eq!(
+        show.differences,
+        ["n1 has the verdict released as log record 7, but n2 has refused as record 7"]
+    );
 
     let show = shown([Some(answer()), Some(unknown()), Some(answer()), Some(answer())]);
     assert_eq!(show.differences, ["n1, n3, n4 have a verdict, but there is none on n2"]);
@@ -115,7 +118,7 @@ fn why_there_is_no_token_names_who_voted_and_who_did_not() {
     assert!(why.starts_with("a quorum has voted for the verdict"), "{why}");
     let seen = ExchangeDetails { stage: ExchangeStage::Seen.into(), ..unknown() };
     let why = shown([Some(seen), Some(unknown()), None, None]).why_undecided.unwrap();
-    assert_eq!(why, "n1 saw a receipt, but no log entry records it");
+    assert_eq!(why, "n1 saw the recipient's receipt, but no log entry records it");
 }
 
 #[test]

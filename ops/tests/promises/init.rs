@@ -158,7 +158,7 @@ fn too_few_nodes_for_the_faults_says_how_many_it_takes() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options { nodes: 6, faults: Some(2), ..Options::new(folder.path()) };
     let error = run(&options).unwrap_err().to_string();
-    assert_eq!(error, "6 servers can't stand 2 compromised ones: that takes at least 7");
+    assert_eq!(error, "6 servers can't tolerate 2 compromised ones: that requires at least 7");
     for nodes in [0, 65] {
         assert!(matches!(run(&Options { nodes, ..options.clone() }), Err(Error::Quorum(_))), "{nodes}");
     }
@@ -395,7 +395,7 @@ fn servers_that_never_met_become_a_proposal_that_two_operators_approve() {
     output(&["proposal", "approve", "--operator", &path("ada.key"), &path("ada.proposal")], 0);
     let (_, problem) =
         output(&["proposal", "approve", "--operator", &path("eve.key"), &path("ada.proposal")], 1);
-    assert!(problem.contains("none of the proposal's 2 operators"), "{problem}");
+    assert!(problem.contains("not one of the proposal's 2 operators"), "{problem}");
     // One of the two that it takes is not enough to begin.
     let ceremony = |proposal: &str| {
         let (proposal, key, out) = (path(proposal), path("ada.key"), path("cluster.trust"));
@@ -406,7 +406,7 @@ fn servers_that_never_met_become_a_proposal_that_two_operators_approve() {
     };
     let (code, problem) = ceremony("ada.proposal");
     assert_eq!(code, Some(1));
-    assert!(problem.contains("1 of the proposal's operators approved it, and it takes 2"), "{problem}");
+    assert!(problem.contains("1 of the proposal's operators approved it, but 2"), "{problem}");
     output(&["proposal", "approve", "--operator", &path("ben.key"), &path("ben.proposal")], 0);
     let (merged, _) = output(&["proposal", "merge", &path("ada.proposal"), &path("ben.proposal")], 0);
     fs::write(path("cluster.proposal"), merged).unwrap();

@@ -61,7 +61,7 @@ pub(super) async fn send(
             if recipients.iter().any(|known| is_same(known, &original.recipient)) {
                 return Err(Problem::field(
                     format!("to[{index}]"),
-                    format!("{} is in the list twice.", original.recipient),
+                    format!("{} is in the list of recipients twice.", original.recipient),
                 ));
             }
             recipients.push(original.recipient.clone());

@@ -279,7 +279,7 @@ fn expect_line(field: &str, text: &str) -> Result<(), Problem> {
     if text.len() > LONGEST_TEXT {
         return Err(Problem::field(
             field,
-            format!("It has {} bytes; the limit is {LONGEST_TEXT}.", text.len()),
+            format!("The text has {} bytes; the limit is {LONGEST_TEXT}.", text.len()),
         ));
     }
     if text.chars().any(char::is_control) {

@@ -144,12 +144,12 @@ async fn stored(api: &Shared, name: &str) -> Result<Option<Content>, Problem> {
 fn not_ready(mail: &Mail) -> Problem {
     let detail = if mail.stage.is_end() {
         format!(
-            "The mail is {}. This file is no longer stored, or it will be ready within a minute.",
+            "The mail is {}. The requested file is no longer stored, or it will be ready within a minute.",
             mail.stage.name()
         )
     } else {
         format!(
-            "The mail is {}. The file is created when the mail has a verdict: wait for the webhook.",
+            "The mail is {}. The requested file is created when the mail has a verdict: wait for the webhook.",
             mail.stage.name()
         )
     };

@@ -127,7 +127,7 @@ pub(super) async fn withdraw(
         }
         end => {
             let detail = format!(
-                "The mail is {}, which is final. `GET /v1/mails/{id}/proof` has the proof.",
+                "The mail is {}, which is a final state. `GET /v1/mails/{id}/proof` has the proof.",
                 end.name()
             );
             return Err(Problem::new(Code::AlreadyDecided, detail));

@@ -231,7 +231,7 @@ async fn authenticate(
     let advice = "Send the header `Authorization: Bearer fp_…` with a key from your provider.";
     let secret = bearer(request.headers()).ok_or_else(|| Problem::new(Code::Unauthorized, advice))?;
     let key = keys::find(api.gateway.store.database(), secret).await?.ok_or_else(|| {
-        Problem::new(Code::Unauthorized, format!("This key is wrong, or was revoked. {advice}"))
+        Problem::new(Code::Unauthorized, format!("This API key is wrong, or was revoked. {advice}"))
     })?;
     api.limits.count(&key.id, Instant::now())?;
     request.extensions_mut().insert(key);

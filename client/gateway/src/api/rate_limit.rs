@@ -33,8 +33,8 @@ impl Limits {
         let number = MINUTE.as_millis() / self.interval.as_millis().max(1);
         let wait = excess.as_secs() + u64::from(excess.subsec_nanos() > 0);
         let detail = format!(
-            "This key is limited to {number} requests a minute. Wait {wait} s, as Retry-After says. To follow \
-             your mails, use a webhook instead of polling."
+            "This API key is limited to {number} requests a minute. Wait {wait} s, as Retry-After says. To follow your \
+             mails, use a webhook instead of polling."
         );
         Err(Problem::new(Code::TooManyRequests, detail).retry_after(wait))
     }

@@ -156,8 +156,9 @@ fn conflict(field: &str) -> Problem {
 }
 
 fn own_sender(owner: &Owner, sender: Address) -> Result<Address, Problem> {
-    let detail =
-        format!("This key is for mails from {owner}, and this one is from {sender}. Use that sender's key.");
+    let detail = format!(
+        "This API key is for mails from {owner}, but this mail is from {sender}. Use that sender's key."
+    );
     owner.own(sender).ok_or_else(|| Problem {
         field: Some("from".to_owned()),
         ..Problem::new(Code::SenderNotAllowed, detail)

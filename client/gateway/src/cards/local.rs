@@ -61,7 +61,10 @@ fn read_all(folder: &Path) -> io::Result<HashMap<String, Card>> {
             Ok(card) => {
                 cards.insert(card.address().as_str().to_ascii_lowercase(), card);
             }
-            Err(error) => tracing::warn!("ignoring {}, which is not a valid card: {error:#}", path.display()),
+            Err(error) => tracing::warn!(
+                "ignoring {}, which is not a valid card (public key file): {error:#}",
+                path.display()
+            ),
         }
     }
     Ok(cards)
@@ -69,6 +72,6 @@ fn read_all(folder: &Path) -> io::Result<HashMap<String, Card>> {
 
 fn read(path: &Path) -> anyhow::Result<Card> {
     let size = fs::metadata(path)?.len();
-    anyhow::ensure!(size <= MAX_BYTES, "it has {size} bytes, the limit is {MAX_BYTES}");
+    anyhow::ensure!(size <= MAX_BYTES, "the file has {size} bytes, the limit is {MAX_BYTES}");
     Ok(Card::parse(&fairpost::saved::text(fs::File::open(path)?)?)?)
 }

@@ -129,7 +129,11 @@ impl RemoteDirectories {
             text.extend_from_slice(&piece);
         }
         let card = Card::parse(&fairpost::armor::text(&text))?;
-        ensure!(is_same(card.address(), address), "the directory returned the card of {}", card.address());
+        ensure!(
+            is_same(card.address(), address),
+            "the key directory returned the card (public key) of another address, {}",
+            card.address()
+        );
         Ok(Some(card))
     }
 

@@ -147,7 +147,7 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, R
         (Some(_), ..) if needs_factor => {
             return Err(options::WAIVE.refuse(format!(
                 "{recipient} has a key of their own, and could accept with it without the second factor. Set this \
-                 to `card` to ignore that key and require the factor on our pages, or to `factor` to drop the \
+                 option to `card` to ignore that key and require the factor on our pages, or to `factor` to drop the \
                  factor and seal the mail to the key"
             )));
         }

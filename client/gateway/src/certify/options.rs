@@ -186,15 +186,17 @@ impl RequestedOptions {
             (None, None) => (None, None),
         };
         if self.reference.as_ref().is_some_and(|reference| !is_line(reference, 1, MAX_VALUE_CHARS)) {
-            return Err(REFERENCE.refuse(format!("it must be one line of 1 to {MAX_VALUE_CHARS} characters")));
+            return Err(
+                REFERENCE.refuse(format!("the value must be one line of 1 to {MAX_VALUE_CHARS} characters"))
+            );
         }
         let fits = |(key, value): (&String, &String)| {
             is_line(key, 1, MAX_METADATA_KEY_CHARS) && value.chars().count() <= MAX_METADATA_VALUE_CHARS
         };
         if self.metadata.len() > MAX_METADATA_KEYS || !self.metadata.iter().all(fits) {
             return Err(METADATA.refuse(format!(
-                "it may have at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, with \
-                 values of at most {MAX_METADATA_VALUE_CHARS}"
+                "the metadata may have at most {MAX_METADATA_KEYS} keys of 1 to {MAX_METADATA_KEY_CHARS} characters, \
+                 with values of at most {MAX_METADATA_VALUE_CHARS}"
             )));
         }
         let (reference, metadata) = (self.reference, self.metadata);
@@ -244,7 +246,8 @@ fn check_factor(
             expect(
                 is_usable,
                 &format!(
-                    "it must have {MIN_PASSPHRASE_CHARS} to {MAX_VALUE_CHARS} characters besides spaces and hyphens"
+                    "the passphrase must have {MIN_PASSPHRASE_CHARS} to {MAX_VALUE_CHARS} characters besides spaces \
+                     and hyphens"
                 ),
             )?;
             Ok(factor)
@@ -260,14 +263,14 @@ fn check_factor(
             let known = config.oidc.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
             let provider = config.oidc.keys().find(|known| known.eq_ignore_ascii_case(&provider)).cloned();
             let provider = provider.ok_or_else(|| {
-                name.refuse(format!("it must name one of this provider's logins: [{known}]"))
+                name.refuse(format!("the value must name one of the configured OpenID providers: [{known}]"))
             })?;
             let are_usable = claims
                 .iter()
                 .all(|(name, value)| is_line(name, 1, MAX_VALUE_CHARS) && is_line(value, 1, MAX_VALUE_CHARS));
             expect(
                 are_usable && claims.len() <= MAX_CLAIMS,
-                &format!("it may have at most {MAX_CLAIMS} claims, each with a value"),
+                &format!("the login may require at most {MAX_CLAIMS} OpenID claims, each with a value"),
             )?;
             if claims.is_empty() {
                 claims.insert("email".to_owned(), recipient.to_string());

@@ -55,7 +55,9 @@ pub enum Refusal {
         limit: u64,
     },
     /// There is nothing in it.
-    #[error("this mail is empty, and its recipient would sign for nothing: was an attachment forgotten?")]
+    #[error(
+        "this mail is empty, and its recipient would sign a receipt for no content: was an attachment forgotten?"
+    )]
     Empty,
     /// Its header can't be read.
     #[error("the header of this mail is too long or damaged: compose the mail again, and send that")]
@@ -76,8 +78,8 @@ pub enum Refusal {
     },
     /// It was sealed here, and has come back.
     #[error(
-        "mail loop: this mail was already sealed here, and has come back to be sealed again. For the provider: in \
-         Postfix's master.cf, the re-injection port must have an empty content_filter"
+        "mail loop: this mail was already certified here, and has come back to be certified again. For the provider: \
+         in Postfix's master.cf, the re-injection port must have an empty content_filter"
     )]
     Loop,
     /// No valid identity can be had for its sender.

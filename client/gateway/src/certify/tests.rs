@@ -57,7 +57,7 @@ async fn bad_options_are_refused_without_quoting_secrets() {
         ("Fairpost-Pasphrase: s3cret words", "the known ones are Fairpost-Days"),
         ("Fairpost-Passphrase: s3cret words\r\nFairpost-SMS: +41791234567", "one second factor"),
         ("Fairpost-SMS: 079 123 45 67", "country code"),
-        ("Fairpost-OIDC: eid; name=s3cret", "one of this provider's logins"),
+        ("Fairpost-OIDC: eid; name=s3cret", "one of the configured OpenID providers"),
         ("Fairpost-Passphrase: generate\r\nFairpost-Notify: no", "notifications are off"),
     ] {
         let error = send(&gateway, "anna@example.org", "ben@example.net", &format!("{fields}\r\n"))

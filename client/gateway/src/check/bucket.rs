@@ -31,7 +31,7 @@ pub(super) async fn look(config: &Config, limit: Duration) -> Vec<Finding> {
         }
         Err(error) => {
             // The service may get variables that this shell lacks.
-            let found = format!("the bucket was not checked: {error:#}");
+            let found = format!("the S3 bucket was not checked: {error:#}");
             checks.push(check.is(Severity::Warning, found, USE_PRIVATE_FILE));
             return checks;
         }

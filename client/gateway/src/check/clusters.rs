@@ -79,13 +79,15 @@ fn believes(config: &Config, name: &str, trust: &Trust, certified: CaRole, folde
         (CaRole::Customers, None, true) => check.is(
             Severity::Note,
             format!(
-                "the cluster trusts {key} for any address, so whoever has its key can write in anybody's name"
+                "the cluster trusts the CA {key} for any address, so whoever has its key can send mail in anybody's \
+                 name"
             ),
             "use a CA that is name-constrained to the customers' domains: `fairpostctl ca init --domain`",
         ),
         (CaRole::Recipients, None, false) => check.is(
             Severity::Warning,
-            format!("{key} is name-constrained: recipients in other domains can't accept without a card"),
+            format!("the CA {key} is name-constrained: recipients in other domains can't accept mail unless they have \
+                a card (their own certified key)"),
             "use a CA without name constraints",
         ),
         _ => check.ok(format!("the cluster trusts the certificates that {key} issues")),

@@ -59,7 +59,11 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
     if unencrypted > 0 {
         let advice =
             "a running gateway encrypts them in the background; if the number does not fall, see its log";
-        findings.push(check.is(Severity::Note, format!("{unencrypted} mails are not encrypted yet"), advice));
+        findings.push(check.is(
+            Severity::Note,
+            format!("{unencrypted} stored mails are not encrypted yet"),
+            advice,
+        ));
     }
     findings.extend(key_fits(config, &database.sample_secrets().await?));
     Ok(findings)

@@ -45,7 +45,7 @@ fn recovery(config: &Config) -> Finding {
             advice,
         );
     }
-    check.ok(format!("{} more keys can decrypt the secrets in the database", config.recovery.len()))
+    check.ok(format!("{} recovery keys can decrypt the secrets in the database", config.recovery.len()))
 }
 
 fn ends(config: &Config, certified: provider_ca::CaRole, folder: &Path) -> Finding {

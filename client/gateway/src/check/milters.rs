@@ -65,8 +65,9 @@ fn default_action(service: &str, milters: &[Milter<'_>]) -> Option<Finding> {
         "quarantine" => "is put on hold",
         _ => "is rejected",
     };
-    let found =
-        format!("it is {default_action} for {service}: while {address} is down, certified mail {effect}");
+    let found = format!(
+        "milter_default_action is {default_action} for {service}: while {address} is down, certified mail {effect}"
+    );
     let advice = format!(
         "give {service} `-o milter_default_action=tempfail`, and its milters no other default_action"
     );
@@ -86,7 +87,7 @@ fn incoming(postfix: &Postfix, config: &Config) -> Finding {
             format!("{back} has milters: OpenDKIM would sign incoming mail that forges a customer's address");
         return check.fails(found, "`-o receive_override_options=no_milters` for it");
     }
-    check.ok(format!("{back} re-injects incoming mail, and signs nothing"))
+    check.ok(format!("{back} re-injects incoming mail, and does not DKIM-sign it"))
 }
 
 /// An item of `smtpd_milters`.

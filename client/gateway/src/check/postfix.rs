@@ -152,11 +152,12 @@ impl Postfix {
             return check.ok(format!("{port} accepts {in_} bytes, and {back} {out}"));
         }
         let advice = format!(
-            "`-o message_size_limit={}` for {port}, or a larger one for {back}",
+            "set `-o message_size_limit={}` for {port}, or a larger one for {back}",
             out * 100 / GROWTH_PERCENT
         );
         let found = format!(
-            "{port} accepts {in_} bytes, which grow to {needed} when sealed, but {back} accepts only {out}"
+            "{port} accepts {in_} bytes, which grow to {needed} when the mail is encrypted and encoded, but {back} \
+             accepts only {out}"
         );
         check.fails(found, &advice)
     }

@@ -80,8 +80,11 @@ fn texts(config: &Config) -> Vec<Finding> {
     };
     let finding = |texts: &crate::i18n::Texts| {
         let (missing, check) = (texts.missing(), Check { name: "texts", subject: texts.code() });
-        let found =
-            format!("{} texts are missing and shown in English, such as {}", missing.len(), missing.first()?);
+        let found = format!(
+            "{} translations are missing and shown in English, such as {}",
+            missing.len(),
+            missing.first()?
+        );
         Some(check.is(Severity::Warning, found, "`fairpost-gateway texts` prints all texts"))
     };
     catalog.iter().filter_map(finding).collect()
@@ -103,7 +106,10 @@ async fn seal(settings: &crate::config::Seal, patience: Duration) -> Finding {
         );
     }
     let days = seal.expires().seconds().saturating_sub(fairpost::now().seconds()) / 86_400;
-    let found = format!("a test seal by {:?} succeeded; its certificate has {days} days left", seal.name());
+    let found = format!(
+        "a test PDF signature (seal) by {:?} succeeded; its certificate has {days} days left",
+        seal.name()
+    );
     match settings.timestamp_url {
         _ if days < SEAL_RENEWAL_DAYS => check.is(
             Severity::Warning,

@@ -70,7 +70,7 @@ fn show(form: OutputFormat, verb: &str, copied: BackupSummary) -> anyhow::Result
         if copied.unencrypted_mails > 0 {
             let number = copied.unencrypted_mails;
             text.push_str(&format!(
-                "{number} mails of an earlier version are not encrypted in this backup\n"
+                "{number} mails stored by an earlier gateway version are not encrypted in this backup\n"
             ));
         }
         text.extend(copied.missing_files.iter().map(|name| format!("missing: {name}\n")));

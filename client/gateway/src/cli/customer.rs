@@ -82,7 +82,7 @@ impl List {
         let report = Report { version: VERSION, customers: customers.into_iter().map(Shown::from).collect() };
         self.form.print(&report, |report| {
             let line = |Shown { address, ends, revoked, .. }: &Shown| match revoked {
-                Some(true) => format!("{address}  revoked; the next mail gets a new identity\n"),
+                Some(true) => format!("{address}  revoked; the next mail gets a new key and certificate\n"),
                 Some(false) => format!("{address}  certified until {ends}\n"),
                 None => format!("{address}  certified until {ends}; not checked for revocation\n"),
             };
@@ -111,8 +111,11 @@ impl Export {
     fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let identity = block_on(async { Gateway::open(config).await?.customers.stored(&address).await })?;
-        let identity = identity
-            .with_context(|| format!("{address} has no identity here: one is created with the first mail"))?;
+        let identity = identity.with_context(|| {
+            format!(
+                "{address} has no identity (key and certificate) here: one is created with the first mail"
+            )
+        })?;
         create_secret(&self.out, identity.to_secret_text()?.as_bytes())?;
         let _ = writeln!(std::io::stderr(), "{}: the identity of {address}", self.out.display());
         Ok(Exit::Done)
@@ -135,13 +138,17 @@ impl Replace {
     fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let old = block_on(async { Gateway::open(config).await?.customers.replace(&address).await })?;
-        let old = old
-            .with_context(|| format!("{address} has no identity here: one is created with the first mail"))?;
+        let old = old.with_context(|| {
+            format!(
+                "{address} has no identity (key and certificate) here: one is created with the first mail"
+            )
+        })?;
         print(&certificates(&old)?)?;
         let (address, ends) = (old.address(), old.chain()?.not_after());
         let _ = writeln!(
             std::io::stderr(),
-            "{address} has a new identity. The old certificate is valid until {ends}, unless it is revoked."
+            "{address} has a new identity (key and certificate). The old certificate is valid until {ends}, unless it \
+             is revoked."
         );
         Ok(Exit::Done)
     }

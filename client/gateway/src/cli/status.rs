@@ -131,12 +131,12 @@ fn text(report: &Report) -> String {
     }
     if report.unencrypted_mails > 0 {
         text.push_str(&format!(
-            "{} mails of an earlier version are not encrypted yet\n",
+            "{} mails stored by an earlier gateway version are not encrypted yet\n",
             report.unencrypted_mails
         ));
     }
     for Cluster { cluster, open_mails } in &report.clusters {
-        text.push_str(&format!("{open_mails} mails are open at cluster {cluster}\n"));
+        text.push_str(&format!("{open_mails} mails await a verdict at cluster {cluster}\n"));
     }
     for mail in &report.mails {
         let Shown { created, from, to, stage, .. } = mail;

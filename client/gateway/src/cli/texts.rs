@@ -20,8 +20,9 @@ pub(super) struct Texts {
 impl Texts {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let found = built_in_file(&self.language).zip(Language::from_code(&self.language));
-        let (own, certificate) =
-            found.with_context(|| format!("{:?} is not built in: start from en", self.language))?;
+        let (own, certificate) = found.with_context(|| {
+            format!("{:?} is not built in: start the translation from the language en", self.language)
+        })?;
         print(&format!("{own}\n{}", certificate.source()))?;
         Ok(Exit::Done)
     }

@@ -307,7 +307,7 @@ impl Config {
         match (factor, factor.strip_prefix("oidc:")) {
             ("sms", _) if self.sms.is_none() => Some("factor needs the table [sms]".to_owned()),
             (_, Some(name)) if !self.oidc.contains_key(name) => {
-                Some(format!("factor needs the table [oidc.{name}]"))
+                Some(format!("the setting `factor` needs the table [oidc.{name}]"))
             }
             ("none" | "passphrase" | "sms", _) | (_, Some(_)) => None,
             _ => Some(format!("factor is {factor:?}, and must be passphrase, sms, oidc:NAME or none")),

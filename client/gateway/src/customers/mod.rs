@@ -119,7 +119,7 @@ impl Customers {
             if self.is_revoked(&cached).await {
                 if self.replace_stored(&stored, now).await? {
                     tracing::warn!(
-                        "the certificate of {} was revoked: the customer got a new identity",
+                        "the certificate of {} was revoked: the customer got a new key and certificate",
                         stored.address
                     );
                 }

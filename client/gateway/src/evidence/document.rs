@@ -65,7 +65,7 @@ pub(super) async fn write(
     parts: CertificateInputs,
 ) -> anyhow::Result<Option<Vec<u8>>> {
     let give_up = |error: &dyn std::fmt::Display| {
-        tracing::error!(exchange = case.exchange, %error, "there is no delivery certificate");
+        tracing::error!(exchange = case.exchange, %error, "the delivery certificate (PDF) cannot be created");
         Ok(None)
     };
     let trust = match gateway.clusters.get(case.cluster) {

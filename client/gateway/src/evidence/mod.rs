@@ -41,7 +41,11 @@ pub(crate) async fn take_posting(
     let answer = cluster.ask_guarded(Box::pin(cluster.client.post(sender, header))).await;
     let posting = match answer.context("the proof of posting")? {
         Err(client::Error::Rejected(rejection)) if rejection.reason == client::Reason::Certificate => {
-            tracing::warn!(mail = mail.id, "the cluster returned no proof of posting: {}", rejection.message);
+            tracing::warn!(
+                mail = mail.id,
+                "the cluster returned no proof of posting (of when the mail was sent): {}",
+                rejection.message
+            );
             return Ok(());
         }
         answer => answer?,

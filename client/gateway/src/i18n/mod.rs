@@ -145,7 +145,12 @@ impl Texts {
         #[cfg(test)]
         assert!(is_complete, "the text {id} is missing or incomplete: {errors:?}");
         if !is_complete {
-            tracing::error!(id, language = self.code(), ?errors, "a text is missing or incomplete");
+            tracing::error!(
+                id,
+                language = self.code(),
+                ?errors,
+                "a translated text is missing or incomplete"
+            );
         }
         text.map_or_else(|| id.to_owned(), |text| text.replace('\n', " "))
     }

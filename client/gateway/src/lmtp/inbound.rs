@@ -68,7 +68,8 @@ async fn linked(gateway: &Gateway, recipient: &Address, mail: Content) -> anyhow
         return Ok(mail);
     };
     if let Err(error) = sealed.check(&cluster.trust(), fairpost::now()) {
-        tracing::warn!(%error, "forwarding a customer's sealed mail without a pickup link: its cluster would reject it");
+        tracing::warn!(%error, "forwarding a certified mail to a customer without a link to the pickup page: its \
+            cluster would reject the mail");
         return Ok(mail);
     }
     let exchange = terms.exchange().to_string();

@@ -148,7 +148,7 @@ pub(super) async fn finished(visit: &Visit, ticket: &str) -> anyhow::Result<Opti
 
 fn provider(visit: &Visit) -> anyhow::Result<(&OpenIdProvider, &std::collections::BTreeMap<String, String>)> {
     let Some(Factor::Oidc { provider, claims }) = visit.factor() else {
-        anyhow::bail!("the mail needs no login")
+        anyhow::bail!("this mail does not require an OpenID login")
     };
     let known = visit.pickup.gateway.oidc.get(provider);
     Ok((

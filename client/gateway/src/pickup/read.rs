@@ -87,7 +87,7 @@ pub(super) fn answer(visit: &Visit, result: Result<Response, ReadError>) -> Resp
         Err(ReadError::Mail(OpenError::Fraud)) => {
             tracing::warn!(
                 exchange = visit.delivery.exchange,
-                "sender fraud: the sealed content differs from what the sender signed"
+                "sender fraud: the decrypted content differs from what the sender signed"
             );
             note(visit, StatusCode::OK, "fault-fraud", &fraud::keep(visit))
         }
@@ -262,14 +262,18 @@ async fn attachment(visit: &Visit, number: &str) -> Result<Response, ReadError> 
 
 async fn send(visit: &Visit) -> Result<Response, ReadError> {
     let mail = open(visit).await?;
-    let (status, message) =
-        match visit.pickup.outside.send(visit.opened_mail_route(), &visit.delivery.recipient, mail).await {
-            Ok(()) => (StatusCode::OK, "read-delivered"),
-            Err(error) => {
-                tracing::warn!(%error, "an opened mail could not be sent to its recipient's mailbox");
-                (StatusCode::SERVICE_UNAVAILABLE, "read-undelivered")
-            }
-        };
+    let (status, message) = match visit
+        .pickup
+        .outside
+        .send(visit.opened_mail_route(), &visit.delivery.recipient, mail)
+        .await
+    {
+        Ok(()) => (StatusCode::OK, "read-delivered"),
+        Err(error) => {
+            tracing::warn!(%error, "an accepted and decrypted mail could not be sent to its recipient's mailbox");
+            (StatusCode::SERVICE_UNAVAILABLE, "read-undelivered")
+        }
+    };
     let back = html! { a.button href=(visit.path("/mail")) { (visit.say("read-to-mail")) } };
     Ok(note(visit, status, message, &back))
 }

@@ -60,7 +60,7 @@ pub(super) enum OpenError {
     #[error("the sealed content differs from what the sender signed")]
     Fraud,
     /// The sealed mail is not kept any more.
-    #[error("the sealed mail is gone")]
+    #[error("the encrypted mail is no longer stored")]
     Gone,
     #[error(transparent)]
     Other(#[from] anyhow::Error),

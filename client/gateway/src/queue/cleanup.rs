@@ -20,9 +20,11 @@ pub async fn work(gateway: &Gateway) -> Infallible {
         }
         match gateway.store.encrypt_old().await {
             Ok(0) => {}
-            Ok(_) => tracing::info!("all mails of the earlier version are encrypted"),
+            Ok(_) => tracing::info!("all mails stored by the earlier gateway version are encrypted"),
             Err(error) => {
-                tracing::warn!("some mails of the earlier version can't be encrypted now: {error:#}")
+                tracing::warn!(
+                    "some mails stored by the earlier gateway version can't be encrypted now: {error:#}"
+                )
             }
         }
         sleep(PAUSE).await;

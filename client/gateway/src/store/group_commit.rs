@@ -100,7 +100,9 @@ where
         let told = match (made, error) {
             (Some(Err(own)), _) => Err(own),
             // An error can't be copied, and several may wait for it.
-            (_, Some(error)) => Err(sqlx::Error::Protocol(format!("the change was not committed: {error}"))),
+            (_, Some(error)) => {
+                Err(sqlx::Error::Protocol(format!("the database transaction was not committed: {error}")))
+            }
             (made, None) => made.unwrap_or(Err(sqlx::Error::WorkerCrashed)),
         };
         // Whoever has gone away does not want to know.

@@ -109,7 +109,7 @@ async fn what_is_no_answer_is_not_taken() {
         (Router::new().fallback(get(|| async { "Welcome!" })), "the card"),
         (
             Router::new().fallback(get(move || async { card })),
-            "the directory returned the card of carol@example.net",
+            "the key directory returned the card (public key) of another address, carol@example.net",
         ),
         (Router::new().fallback(get(|| async { "x".repeat(1024 * 1024) })), "more than 65536 bytes"),
         (

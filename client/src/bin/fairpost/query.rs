@@ -190,7 +190,10 @@ fn read_posting(path: &Path, client: &CachingClient) -> anyhow::Result<PostingPr
     let evidence = read_evidence(path)?;
     let bytes = evidence.posting.unwrap_or(evidence.proof);
     if !PostingProof::is(&bytes) {
-        bail!("{}: this is not a proof of posting: give the file that `fairpost post` wrote", shown(path));
+        bail!(
+            "{}: this file is not a proof of posting: give the file that `fairpost post` wrote",
+            shown(path)
+        );
     }
     PostingProof::parse_for(&bytes, client.trust().cluster()).with_context(|| shown(path))
 }

@@ -110,8 +110,8 @@ impl Seal {
         inputs.extend(self.to.iter().map(PathBuf::as_path));
         if let (Some(Choice::Cmp2), Some(address)) = (self.protocol, self.to_address.first()) {
             let message = format!(
-                "--protocol cmp2 requires the recipient's card, but only the address {address} was given: ask for \
-                 the card, or leave out --protocol"
+                "--protocol cmp2 requires the recipient's card (public key), but only the address {address} was given: \
+                 ask for the card, or leave out --protocol"
             );
             return Err(Usage(message).into());
         }
@@ -150,7 +150,9 @@ impl Seal {
             if let Err(error) = self.seal(&identity, recipient, &trust, now, &mut draft, &mut files) {
                 files.openings.into_iter().chain([files.mails]).for_each(SealedFiles::take_back);
                 let address = recipient.address();
-                return Err(error.context(format!("nothing was sealed, because of the mail to {address}")));
+                return Err(error.context(format!(
+                    "no mail was sealed (encrypted), because the one to {address} failed"
+                )));
             }
         }
         Ok(Exit::Yes)
@@ -251,7 +253,7 @@ fn refusal(error: seal::Error) -> anyhow::Error {
     match error {
         seal::Error::Refused(evidence::Error::Lifetime { least, most, .. }) => {
             let (least, most) = (in_units(least), in_units(most));
-            Usage(format!("--expires: the cluster allows {least} to {most}")).into()
+            Usage(format!("--expires: the cluster allows a deadline of {least} to {most}")).into()
         }
         other => other.into(),
     }

@@ -104,7 +104,7 @@ impl Verify {
             annex.add_seal(&pdf, self.trusted_cas()?.as_ref());
         } else if self.seal_ca.is_some() {
             return Err(Usage(format!(
-                "--seal-ca requires a PDF certificate, and {} is not one",
+                "--seal-ca requires a PDF delivery certificate, and {} is not one",
                 shown(&self.proof)
             ))
             .into());

@@ -119,7 +119,8 @@ impl Texts {
             if texts.format(id, &arguments).is_none() {
                 let known = if variables.is_empty() { "none".to_owned() } else { variables.join(", ") };
                 return Err(SettingError(format!(
-                    "certificate-{id} has no value, or refers to something unknown. Its variables: {known}"
+                    "the translation certificate-{id} has no value, or refers to something unknown. Its variables: \
+                     {known}"
                 )));
             }
         }

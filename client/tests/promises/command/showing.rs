@@ -41,7 +41,7 @@ fn no_sender_is_blamed_for_a_clock_or_another_cluster() {
     desk.write("later", &desk.world.seal_with(made).1);
     desk.write("other", &other.world.seal(Protocol::Cmp2).1);
     for (name, why, advice) in [
-        ("later", "were created at", "Check this machine's clock first"),
+        ("later", "are dated", "Check this machine's clock first"),
         ("other", "are for cluster", "Use the trust file of the mail's cluster"),
     ] {
         let shown = desk.json(1, &format!("show -o json --cluster cluster.trust {name}"));

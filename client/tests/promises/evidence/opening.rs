@@ -68,9 +68,7 @@ async fn wrong_openings_are_rejected() {
     let case = Case::new().await;
     let (other, proof) = (case.another().await, case.proof(Verdict::Expired));
     let changed = replaced(&case.opening, b"lease ends", b"lease goes");
-    for (opening, cause) in
-        [(&changed, "does not match the commitment"), (&other.opening, "belongs to exchange")]
-    {
+    for (opening, cause) in [(&changed, "does not match the hash"), (&other.opening, "belongs to exchange")] {
         case.write("opening", opening);
         let (code, found) = case.verify(&proof.to_bytes(), "--opening opening --output mail.eml");
         assert_eq!((code, &found["valid"], &found["commitment"]["valid"]), (4, &true.into(), &false.into()));

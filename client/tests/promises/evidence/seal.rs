@@ -244,8 +244,8 @@ async fn seals_made_by_pyhanko_are_judged() {
     case.write("plain.pdf", unsealed(&case));
     for (name, offset, status, cause) in [
         ("valid", 0, Status::Trusted, ""),
-        ("valid", 86_400, Status::Broken, "its time stamp says"),
-        ("expired", 0, Status::Broken, "its certificate was expired"),
+        ("valid", 86_400, Status::Broken, "signature's time stamp says"),
+        ("expired", 0, Status::Broken, "signer's certificate was expired"),
     ] {
         tsa.set_clock_offset(offset);
         let key = format!("pemder --key {name}.key --cert {name}.pem --no-pass plain.pdf out.pdf");

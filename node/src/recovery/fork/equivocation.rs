@@ -101,7 +101,8 @@ impl EntryHeaders {
                 pause = (pause * 2).min(LONGEST);
             };
             if let Err(error) = self.compare(&answer) {
-                warn!(%error, "failed to compare a member's entries with those truncated here");
+                warn!(%error, "failed to compare a member's log entries with those that this server truncated after a \
+                    fork");
             }
         }
     }

@@ -67,7 +67,8 @@ pub(super) async fn resubmit(
         for (_, command) in &left {
             match orders.order(command.clone()).await {
                 Ok(()) => info!(
-                    "the leader reports that an operator command from the truncated fork is committed again"
+                    "the leader reports that an operator command, which was lost when a forked log was truncated, is \
+                     committed again"
                 ),
                 Err(problem) => {
                     debug!(problem, "an operator command from the truncated fork is not committed again yet")

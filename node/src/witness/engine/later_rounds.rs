@@ -178,7 +178,9 @@ impl<F: EngineInputs> Engine<F> {
                 self.messages.push(Message::Report(report));
                 let is_forged = matches!(problem, Problem::Signer(SignerError::Signature(_)));
                 if is_forged {
-                    let what = format!("an acknowledgement of exchange {exchange} in the name of {signer}");
+                    let what = format!(
+                        "an acknowledgement for exchange {exchange} with a forged signature of {signer}"
+                    );
                     self.messages.push(Message::Forged { from, what, bytes: signed.bytes().to_vec() });
                 }
                 Ok(if is_forged || problem.is_foreign() { Err(problem) } else { Ok(None) })
@@ -221,8 +223,8 @@ impl<F: EngineInputs> Engine<F> {
         }
         let signed = self.past.facts.signed(exchange, round)?;
         rules::may_state(&signed, &contested, round, span(ROUND_TIME))?;
-        info!(%exchange, %round, "giving a statement for a new voting round, and promising not to sign in \
-            earlier ones");
+        info!(%exchange, %round, "joining a new voting round: reporting this server's state, and promising not to sign \
+            in earlier rounds");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
         self.writes.push_back(Write::Statement { exchange: *exchange, round, stated, openings });

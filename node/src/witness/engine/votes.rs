@@ -240,7 +240,7 @@ impl<F: EngineInputs> Engine<F> {
         match problem {
             Problem::Equivocation { both } => self.messages.push(Message::Contradiction(both)),
             Problem::Signer(SignerError::Signature(_)) => {
-                let what = format!("a vote on entry {sequence} in the name of {signer}");
+                let what = format!("a vote on entry {sequence} with a forged signature of {signer}");
                 self.messages.push(Message::Forged { from, what, bytes: vote.bytes().to_vec() });
                 return Ok(AddVoteResult::Forged);
             }

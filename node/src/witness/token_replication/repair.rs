@@ -265,7 +265,7 @@ impl RepairScan {
             if self.written == 1 {
                 info!(
                     entries = first - 1,
-                    "this server has complete proofs for the verdicts of these entries"
+                    "this server has complete proofs for all verdicts in this many log entries"
                 );
             }
             self.written = first;

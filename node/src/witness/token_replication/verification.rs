@@ -51,7 +51,7 @@ pub(super) async fn run(inner: &Arc<Inner>) {
         let rest = rest(began.elapsed(), inner.pending.count());
         if let Err(error) = inner.settle(checked).await {
             // What the writer meets stops the node by itself.
-            warn!(%error, "failed to store the tokens received from other members");
+            warn!(%error, "failed to store the threshold signatures received from other members");
             sleep(RETRY).await;
         }
         let end = Instant::now() + rest;

@@ -93,9 +93,10 @@ fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, S
         tokens.add(0, 0, exchange, record.leaf.verdict, token);
     }
     match tokens.verify(&mut OsRng).first() {
-        Some(refused) => {
-            Err(format!("exchange {}: the token is not the cluster's signature", refused.exchange))
-        }
+        Some(refused) => Err(format!(
+            "exchange {}: the threshold signature (token) is not the cluster's",
+            refused.exchange
+        )),
         None => Ok(batch),
     }
 }

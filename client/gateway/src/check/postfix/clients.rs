@@ -20,7 +20,9 @@ pub(in crate::check) fn look(postfix: &Postfix, config: &Config, opendkim: &Path
         for host in clients(postfix, filter, relay) {
             let Ok(client) = host.parse() else {
                 let advice = "make sure that its address is in mynetworks and in OpenDKIM's InternalHosts";
-                let found = format!("the gateway {host} is given by name, and was not checked for {service}");
+                let found = format!(
+                    "the gateway {host} is given by host name, so its address was not checked for {service}"
+                );
                 checks.push(Check { name: "Postfix", subject: "mynetworks" }.is(
                     Severity::Note,
                     found,

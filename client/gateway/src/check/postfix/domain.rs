@@ -87,15 +87,17 @@ impl Tables<'_> {
             && !table.replace('\\', "").replace(domain, "").contains(other)
             && self.find(maps, "postmaster", other).await?.is_none()
         {
-            let advice = format!("add a table of its recipients, or inline:{{ @{other}=OK }}");
+            let advice =
+                format!("add a lookup table of that domain's recipients, or inline:{{ @{other}=OK }}");
             return Ok(check.is(
                 Severity::Warning,
-                format!("the table lists no recipient of the relay domain {other}"),
+                format!("the recipient table lists no recipient of the relay domain {other}"),
                 &advice,
             ));
         }
-        Ok(check
-            .ok(format!("the table accepts the return paths at {domain}, and rejects an unknown address")))
+        Ok(check.ok(format!(
+            "the recipient table accepts the return paths at {domain}, and rejects an unknown address"
+        )))
     }
 
     /// The role addresses go to somebody other than the gateway, which refuses them.

@@ -200,7 +200,7 @@ async fn refusals_say_what_is_wrong() {
         (
             ANNA,
             above("Fairpost-Gateway: certified.example.org"),
-            "554 5.4.6 mail loop: this mail was already sealed here",
+            "554 5.4.6 mail loop: this mail was already certified here",
         ),
         (ANNA, large, "552 5.3.4 this mail has 0.2 MB, and the limit for certified mail is"),
     ] {

@@ -60,8 +60,8 @@ pub(super) fn believed(identity: &Identity, cluster: &Path, now: Timestamp) -> R
 /// What clusters of level 1 make of a certificate that all later ones take.
 pub(super) fn level_1(why: &str) -> String {
     format!(
-        "a cluster at feature level 1 refuses the certificate ({why}): ask its operators whether it has been \
-         raised to level 2"
+        "a cluster at feature level 1 refuses the certificate ({why}): ask its operators whether the cluster has been \
+         upgraded to feature level 2"
     )
 }
 

@@ -75,7 +75,11 @@ impl SealedFiles {
         }
         not_in_place(path, inputs)?;
         if path.is_file() {
-            bail!("{} exists, and an opening can't be recreated: choose another name", path.display());
+            bail!(
+                "{} exists, and an opening (the file that proves a mail's content) can't be recreated: choose another \
+                 name",
+                path.display()
+            );
         }
         Ok(Self::One(Some(Destination::find(path)?)))
     }
@@ -85,7 +89,7 @@ impl SealedFiles {
         for (place, recipient) in recipients.iter().enumerate() {
             if recipients.iter().take(place).any(|other| other == recipient) {
                 return Err(Usage(format!(
-                    "{recipient} has two cards here, or is named twice: give only the one that you mean"
+                    "{recipient} has two cards (public keys) here, or is named twice: give only the one that you mean"
                 ))
                 .into());
             }

@@ -81,13 +81,13 @@ pub(super) fn find_sealed(path: &Path) -> anyhow::Result<Spool> {
     let (mut input, mut head, mut part) = (open(path)?, Vec::new(), Spool::new()?);
     input.by_ref().take(1024).read_to_end(&mut head)?;
     if Kind::of(&head) == Some(Kind::Opening) {
-        bail!("this is the opening of a mail: give it with --opening");
+        bail!("this is the opening of a mail (its plaintext and salt), not a proof: give it with --opening");
     }
     match mail::find(head.as_slice().chain(input), &mut part) {
         Err(mail::Error::NoSealedPart { .. }) if !head.is_empty() && Kind::of(&head).is_none() => {
             bail!(
-                "this mail is not sealed. --mail requires the sealed mail as it was received, not the decrypted \
-                   one"
+                "this mail is not sealed (encrypted). --mail requires the sealed mail as it was received, not the \
+                 decrypted one"
             )
         }
         found => found?,

@@ -145,7 +145,9 @@ impl ExtraChecks {
             Some(Commitment { bytes: Some(bytes), .. }) => rows.extend([
                 (
                     "Commitment",
-                    format!("the opening contains the mail that the sender signed, {bytes} bytes"),
+                    format!(
+                        "the opening (disclosed plaintext) contains the mail that the sender signed, {bytes} bytes"
+                    ),
                 ),
                 ("", "this does not prove that the sealed mail would have decrypted to it".to_owned()),
             ]),
