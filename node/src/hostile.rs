@@ -32,8 +32,16 @@ use crate::witness::store::{
 use crate::witness::tally::{CountedVote, LeafSet, Tally};
 
 /// How errors of records name the place.
-const RECORDS: &[&str] =
-    &[" has length ", "the map", "time", "the leaf", "the round", "the verdict", "the frontier", "a tree of"];
+const RECORDS: &[&str] = &[
+    " has length ",
+    "the map",
+    "time",
+    "the leaf",
+    "the round",
+    "the verdict",
+    "the frontier",
+    "Merkle tree of",
+];
 
 /// A ledger in which each verdict has come about.
 fn ledger() -> LedgerMemory {

@@ -300,9 +300,9 @@ impl ExchangeService {
             .await
             .map_err(|_| error::unavailable("the server is shutting down; try another server"))?;
         let (verdict, share, certificate, exchange) = signed.map_err(|fault| match fault {
-            witness::Error::Refused(refusal) => {
-                error::unavailable(format!("this server refuses to give its signature share: {refusal}"))
-            }
+            witness::Error::Refused(refusal) => error::unavailable(format!(
+                "this server refuses to give its share of the threshold signature: {refusal}"
+            )),
             witness::Error::Closed(reason) => error::unavailable(reason),
             other => error::internal(&other),
         })?;
@@ -436,8 +436,8 @@ fn elsewhere() -> Status {
 
 fn dropped_by_policy(dropped: Timestamp) -> Status {
     let message = format!(
-        "this exchange's signed statements were deleted at {dropped}, when the retention period ended; the verdict \
-         and its token are still available"
+        "this exchange's signed statements were deleted at {dropped}, when the retention period ended; the verdict and \
+         its threshold signature are still available"
     );
     error::precondition("evidence_dropped", message, &[("dropped_millis", dropped.millis().to_string())])
 }

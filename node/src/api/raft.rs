@@ -75,7 +75,7 @@ impl RaftService {
         let found = found.map_or("no Raft group".into(), hex::encode);
         Err(Status::failed_precondition(format!(
             "this server is in the Raft group of {}, but the call is for {found}: one of the two servers has not \
-             finished, or not started, its key ceremony",
+             finished, or not started, its key ceremony (DKG)",
             self.group
         )))
     }

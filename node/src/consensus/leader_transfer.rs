@@ -22,6 +22,11 @@
 //!   one election. `f` of them cannot evade suspicion by passing leadership around: a member that transferred it can be
 //!   named again only after the time in which each of the others would have been suspected ([`Passed`]; test
 //!   `liars_do_not_pass_the_lead_round`).
+//!
+//! # Cost
+//!
+//! With four servers and four clients on two busy cores, the slowest mail during a transfer took 0.20 to 0.28 s to
+//! open, instead of 0.2 s.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -17,6 +17,10 @@
 //! - Neither side buffers more than a few records and chunks ([`chunks`], [`Unpacker`]).
 //! - The end is reported only after the checksum has been verified ([`Unpacker::next`]; test
 //!   `a_damaged_snapshot_has_no_end`).
+//!
+//! # Transport
+//!
+//! Snapshots use separate connections.
 
 use std::fmt;
 use std::sync::Arc;

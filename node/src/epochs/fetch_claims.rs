@@ -86,8 +86,8 @@ impl ClaimFetcher<'_> {
                         self.tenure.hear(place, claims);
                         return info!(
                             member = member.name,
-                            "fetched the list of exchanges that a member of the \
-                            previous epoch claims"
+                            "fetched the list of exchanges that a member of the previous epoch has voted on, or still \
+                             may"
                         );
                     }
                     Err(Error::NotGiven(status)) => {
@@ -95,8 +95,8 @@ impl ClaimFetcher<'_> {
                         member's list of claimed exchanges")
                     }
                     Err(Error::NotKept(error)) => {
-                        warn!(member = member.name, %error, "failed to store a previous member's list of \
-                            claimed exchanges");
+                        warn!(member = member.name, %error, "failed to store the list of exchanges that a member of \
+                            the previous epoch has voted on, or still may");
                         sleep(REST).await;
                     }
                 }

@@ -61,7 +61,7 @@ pub enum Error {
          configuration"
     )]
     NoLoss,
-    #[error("its previous key share is encrypted: unlock it with `fairpostctl share open`")]
+    #[error("this server's previous key share is encrypted: unlock it with `fairpostctl share open`")]
     Locked,
     #[error("this server has no key share from this resharing")]
     NotOfThese,
@@ -365,7 +365,7 @@ impl JoiningServer {
         let expected = self.0.change.change().epoch();
         if begun.trust.cluster() != self.0.trust.cluster() || view.epoch() != expected {
             return Err(Error::Begun(format!(
-                "it is for epoch {}, but this server is waiting for {expected}",
+                "the new cluster configuration is for epoch {}, but this server is waiting for {expected}",
                 view.epoch()
             )));
         }

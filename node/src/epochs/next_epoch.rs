@@ -55,7 +55,7 @@ pub enum Error {
         "no port from {first} to {last} is free for the next epoch; after `fairpostctl upgrade finish` none is needed"
     )]
     NoPort { first: u16, last: u16 },
-    #[error("this server is not a member of its own epoch")]
+    #[error("this server is not listed as a member in the cluster configuration that it runs")]
     NoMember,
     #[error(transparent)]
     Change(#[from] change::Error),

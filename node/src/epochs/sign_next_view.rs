@@ -1,4 +1,13 @@
 //! Ends this server's epoch: it signs the next view and the time at which that begins.
+//!
+//! # Specification
+//!
+//! - The start time is later than everything that the signer has voted for.
+//! - Each member signs only one next view, and then asks the other members to sign it too. From level 4 on it must show
+//!   them the operator's own `epoch-start` for that view, because a Byzantine member could otherwise have each member
+//!   sign a different view.
+//! - If the start time has already passed, the members agree on a later one. Each member observes the earliest start
+//!   that it has signed.
 
 use std::sync::Arc;
 

@@ -174,7 +174,7 @@ impl Handle {
             Ok::<_, Error>(())
         };
         if let Err(problem) = add() {
-            error!(%problem, "an archive can't be read; its epochs are fetched from the other members");
+            error!(%problem, "an archive of past epochs can't be read; they are fetched from the other members");
         }
     }
 
@@ -217,7 +217,8 @@ impl Handle {
             }
             Files::new(&data).put_imported(&epochs)?;
             self.0.archives.lock().remove(&data);
-            info!(path = %Archive::path(&data).display(), "the archive is imported into the history store");
+            info!(path = %Archive::path(&data).display(), "the archive of past epochs is imported into the history \
+                store");
         }
         Ok(())
     }

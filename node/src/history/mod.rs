@@ -16,6 +16,13 @@
 //! - A member eventually has as many verdicts and proofs as any honest member that it can reach.
 //! - An epoch may retire only when a quorum of the current members has a copy, and this member has copied its own
 //!   ledger ([`Handle::may_retire`]; e2e test `a_lazy_operator_loses_no_mail`).
+//!
+//! # Details
+//!
+//! - A member that has fewer verdicts fetches the log that more than `f` members have, and then individual verdicts
+//!   from other branches. It switches to another source if one sends invalid or incomplete data.
+//! - A member answers requests about past epochs from its history, and forwards those that it cannot answer.
+//! - The retention period is measured by the time of the newest ledger.
 
 mod fetch;
 mod local;

@@ -7,6 +7,8 @@
 //! that time.
 //!
 //! The file is searched on disk, because an epoch may have decided many millions of exchanges.
+//!
+//! The time in the file is the end of the last epoch that did not hand over.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;

@@ -26,6 +26,11 @@
 //!   asks the other members which branch they have
 //!   (`who_refuses_a_snapshot_because_of_a_fork_asks_the_others_and_goes_back`).
 //! - Memory does not grow with the ledger.
+//!
+//! # Limits
+//!
+//! After a snapshot with wrong Raft indexes, two of four servers may refuse to confirm each other's snapshots. A third
+//! then cannot catch up before the next checkpoint.
 
 use std::time::Duration;
 

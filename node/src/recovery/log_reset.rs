@@ -21,6 +21,16 @@
 //! # Relies on
 //!
 //! A level above 1: a level 1 cluster may still include a version without eras.
+//!
+//! # Details
+//!
+//! - A member is healthy if it is not paused, can sign, has a correct clock, and has a disk with free space that syncs
+//!   promptly.
+//! - Without a sign of a fork, a member waits for two minutes or three progress timeouts, whichever is longer. The
+//!   signs are conflicting entries, conflicting votes, and another member's vote for a reset.
+//! - The era starts at the latest checkpoint that the votes name. Each member rolls its ledger back to where it
+//!   diverges from that entry's history. Members that lack the entry receive a snapshot, and all resubmit their
+//!   evidence.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

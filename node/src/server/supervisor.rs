@@ -4,6 +4,11 @@
 //!
 //! - Probes, metrics and the service manager describe the newest epoch, from when it is ready.
 //! - Only a failure of the newest epoch that has begun ends the process (e2e test `a_damaged_old_epoch_stops_nothing`).
+//!
+//! # Engines
+//!
+//! Each engine has its own Raft group, ledger, witness database and key share, and stops when its epoch retires. All
+//! engines share the listener, admission control and memory.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -208,7 +213,8 @@ impl Supervisor {
     /// A former port that is taken is no reason for a member to stay away.
     fn listen_as_before(&self, address: SocketAddr) {
         if let Err(error) = self.host.listen(address) {
-            warn!(%error, "clients with an old trust file will not find this server");
+            warn!(%error, "cannot listen on a former address: clients with an old trust file will not find this \
+                server");
         }
     }
 

@@ -262,9 +262,9 @@ impl History {
         let Some(bytes) = self.0.database.get(ENTRIES, key(epoch, sequence))? else { return Ok(None) };
         match Record::parse(&bytes).map_err(|error| self.corrupt(error))? {
             Record::Entry(entry) => Ok(Some(entry)),
-            _ => {
-                Err(self.corrupt(format!("the record of entry {sequence} of epoch {epoch} is not an entry")))
-            }
+            _ => Err(self.corrupt(format!(
+                "the record stored for log entry {sequence} of epoch {epoch} has the wrong type"
+            ))),
         }
     }
 

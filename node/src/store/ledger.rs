@@ -280,7 +280,7 @@ impl Ledger {
         let current = self.generation();
         let missing = || Error::Corrupt {
             path: current.database.path().to_owned(),
-            reason: format!("round {} of exchange {} is missing", stood.round, stood.exchange),
+            reason: format!("voting round {} of exchange {} is missing", stood.round, stood.exchange),
         };
         let found = of_round(&current.database, &stood.exchange, stood.round)?;
         found.map(|(exchange, _)| exchange).ok_or_else(missing)
@@ -566,7 +566,7 @@ impl Records {
                 let missing = || Error::Corrupt {
                     path: database.path().to_owned(),
                     reason: format!(
-                        "block {} has exchange {}, which is missing",
+                        "ledger block {} refers to exchange {}, whose record is missing",
                         block.sequence, leaf.exchange
                     ),
                 };
@@ -778,7 +778,7 @@ fn check_end(database: &Database, state: &State) -> Result<(), Error> {
     if stands == last {
         return Ok(());
     }
-    let reason = format!("it is applied up to entry {stands}, but has blocks up to entry {last}");
+    let reason = format!("the ledger is applied up to entry {stands}, but has blocks up to entry {last}");
     Err(Error::Corrupt { path: database.path().to_owned(), reason })
 }
 

@@ -41,6 +41,16 @@
 //!   certificate from another member ([`bundle`]).
 //! - No two tokens for one exchange, under any order of commands, crashes and losses, while at most `f` members are
 //!   Byzantine (`simulation` runs the production engine, and detects the removal of each rule).
+//!
+//! # Later rounds
+//!
+//! - Signature shares carry no round number and could be combined across rounds, which is why a later round needs
+//!   acknowledgements.
+//! - A member that has the token returns it when it is asked for a share. Otherwise a Byzantine member could make a few
+//!   members promise a later round, which would leave too few for either round.
+//! - A member gives a statement only if it knows something that could decide the exchange, because a statement cannot
+//!   be amended. If a party's X.509 certificate expires at that moment, the exchange may have to wait for its deadline
+//!   and grace period.
 
 pub mod actor;
 pub mod blame;

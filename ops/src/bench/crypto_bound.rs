@@ -68,7 +68,7 @@ pub enum Error {
     #[error(transparent)]
     Identity(#[from] fairpost::identity::Error),
     /// Good tokens do not verify together.
-    #[error("valid tokens failed batch verification")]
+    #[error("valid threshold signatures failed batch verification")]
     Tokens,
     /// No key can be dealt.
     #[error(transparent)]

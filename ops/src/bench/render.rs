@@ -22,7 +22,7 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
         None => write!(text, "{clients} clients, ")?,
     }
     write!(text, "{seconds:.1} s, {exchanges} exchanges; ")?;
-    writeln!(text, "{entry:.1} per log entry, {tokens:.1} tokens verified per batch")?;
+    writeln!(text, "{entry:.1} per log entry, {tokens:.1} signatures verified per batch")?;
     if report.calls_again > 0 {
         writeln!(
             text,
@@ -102,7 +102,7 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     }
     writeln!(
         text,
-        "\n{} tokens, and {} proofs with their mails, were verified after the run.",
+        "\n{} threshold signatures, and {} proofs with their mails, were verified after the run.",
         report.checked.tokens, report.checked.proofs
     )
 }

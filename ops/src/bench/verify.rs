@@ -41,7 +41,7 @@ pub enum Error {
         opening: Opening,
     },
     /// A thread ended before its work was done.
-    #[error("a thread that verified tokens panicked")]
+    #[error("a thread that verified threshold signatures panicked")]
     Panicked,
 }
 

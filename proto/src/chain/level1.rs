@@ -3,6 +3,18 @@
 //!
 //! Nothing here may change. Two parsers read each certificate, x509-cert and rustls-webpki, and what one of them
 //! refuses is rejected. rustls-webpki looks for the path, and knows no constraints on mail addresses.
+//!
+//! # What level 1 rejects and later levels accept
+//!
+//! - A signer without `KeyUsage`, `anyExtendedKeyUsage` without `emailProtection`, and an address that differs in case.
+//! - RSA, including views that have an RSA anchor.
+//! - Every certificate below a constraint on directory names, and every person's certificate below a constraint on mail
+//!   addresses.
+//! - An object identifier that has fewer than 3 or more than 39 bytes, or a first byte above 119.
+//! - An OID arc of more than five bytes (such as a UUID), or of five bytes whose last is above 15 (such as 2147483647).
+//! - A `UniversalString`, `GeneralString` or `GraphicString` in a name, and values nested inside more than 24 others.
+//! - An SCT list that is not exactly one OCTET STRING that fills its extension.
+//! - `CRLDistributionPoints` or `NameConstraints` that are not exactly one SEQUENCE that fills the extension.
 
 mod anchor;
 mod certificate;

@@ -266,7 +266,7 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
     let other = Cluster::make(Settings::default()).unwrap();
     fs::copy(other.path().join("cluster.trust"), desk.path("other.trust")).unwrap();
     let text = desk.expect(4, "evidence verify @n2.evidence --cluster @other.trust").await;
-    assert!(text.contains("and you trust"), "{text}");
+    assert!(text.contains("but the trust file is for"), "{text}");
 }
 
 async fn an_interrupted_export_goes_on(cluster: &Cluster, desk: &Desk) {
@@ -474,7 +474,7 @@ async fn a_wrong_token_on_a_disk_is_found(cluster: &mut Cluster, desk: &Desk) {
         }
     }
     let text = desk.expect(4, "audit --dir %").await;
-    assert!(text.contains("expected the cluster's token for Released"), "{text}");
+    assert!(text.contains("threshold signature on the verdict Released does not verify"), "{text}");
 }
 
 /// The token over the genesis, out of the trust file.

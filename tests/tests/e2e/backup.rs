@@ -74,10 +74,10 @@ async fn a_backup_grows_by_what_is_new() {
         }
     };
     decide(3).await;
-    assert!(save(0).await.contains("3 new leaves"));
+    assert!(save(0).await.contains("3 new log records"));
     decide(2).await;
     let said = save(0).await;
-    assert!(said.contains("2 new leaves") && said.contains("5 in all"), "{said}");
+    assert!(said.contains("2 new log records") && said.contains("5 in all"), "{said}");
     let report = verify(&cluster, &folder, true).await;
     assert_eq!((&report["epochs"][0]["epoch"], &report["epochs"][0]["size"]), (&0.into(), &5.into()));
     assert!(ctl(0, &["backup", "inspect", &text(&folder)]).await.contains(".evidence"));
@@ -85,7 +85,7 @@ async fn a_backup_grows_by_what_is_new() {
     // Another server goes on where the first one was. Nothing is new by then but what came late.
     cluster.kill(0).unwrap();
     let said = ctl(0, &["backup", "save", "--dir", &dir, "--node", "n2", &text(&folder)]).await;
-    assert!(said.contains("nothing is new") || said.contains("0 new leaves"), "{said}");
+    assert!(said.contains("nothing is new") || said.contains("0 new log records"), "{said}");
     verify(&cluster, &folder, true).await;
 
     // Each kind of damage is named.
@@ -106,7 +106,7 @@ async fn a_backup_grows_by_what_is_new() {
             let bytes = fs::read(first(folder)).unwrap();
             fs::write(first(folder), &bytes[..bytes.len() / 2]).unwrap();
         },
-        "the file ends within the record",
+        "the file is truncated within a record",
     )
     .await;
     damaged(
@@ -120,7 +120,7 @@ async fn a_backup_grows_by_what_is_new() {
         "\"problem\":\"",
     )
     .await;
-    damaged("missing", &|folder| fs::remove_file(first(folder)).unwrap(), "the earlier leaves are missing")
+    damaged("missing", &|folder| fs::remove_file(first(folder)).unwrap(), "the earlier records are missing")
         .await;
 
     // Nor is one taken of another cluster, or mixed from two.

@@ -142,8 +142,12 @@ async fn story() {
     assert!(blames(&cluster).await.contains(&says("n1", "roots")));
     let cleared = ctl(&cluster, "blame clear n4 --yes --cluster-name test").await;
     let said = String::from_utf8_lossy(&cleared.out).into_owned();
-    assert!(cleared.code == Some(2) && said.contains("n1: cleared 3 kinds of blame against n4"), "{said}");
+    assert!(
+        cleared.code == Some(2)
+            && said.contains("n1: cleared 3 kinds of recorded misbehaviour (blame) against n4"),
+        "{said}"
+    );
     assert!(said.contains("n4: not cleared"), "{said}");
     assert!(blames(&cluster).await.iter().all(|[node, ..]| node != "n1"));
-    assert!(cluster.log(0).contains("an operator cleared the blame against a member"));
+    assert!(cluster.log(0).contains("an operator cleared a member's record of misbehaviour"));
 }

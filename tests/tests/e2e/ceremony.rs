@@ -326,7 +326,7 @@ async fn a_proposal_that_is_not_approved_starts_nothing() {
     let config = cluster.nodes[0].config.display().to_string();
     let ended = run("fairpostd", ["run", "--config", &config], b"").await.unwrap();
     assert_eq!(ended.code, Some(1), "{}", ended.err);
-    assert!(ended.err.contains("0 of the proposal's operators approved it, and it takes 1"), "{}", ended.err);
+    assert!(ended.err.contains("0 of the proposal's operators approved it, but 1"), "{}", ended.err);
     std::fs::remove_file(&proposal).unwrap();
     let ended = run("fairpostd", ["run", "--config", &config], b"").await.unwrap();
     assert_eq!(ended.code, Some(1), "{}", ended.err);

@@ -1,5 +1,8 @@
 //! Ten years under an operator who does nothing after `change apply` but switch machines off when `health` says fine.
 //! At the end all disks are lost.
+//!
+//! The test takes about ten minutes. It runs 15 reconfigurations under load with random kills, wipes every machine that
+//! has left, and then has each member prove a mail from every epoch.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -118,12 +118,12 @@ async fn a_change_takes_the_operators_approval() {
     std::fs::write(&path, fairpost_ops::change::text(&alone)).unwrap();
     let refused = cluster.apply(&mut next).await.unwrap();
     assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert!(refused.err.contains("0 approve the change, and it takes 1"), "{refused:?}");
+    assert!(refused.err.contains("has only 0 approvals, but 1"), "{refused:?}");
     // A server that was given it does not start.
     std::fs::copy(&path, next.path().join("n1/cluster.change")).unwrap();
     next.launch(0).unwrap();
     assert!(!next.ended(0).await.unwrap().success());
-    assert!(next.log(0).contains("0 approve the change"), "{}", next.log(0));
+    assert!(next.log(0).contains("has only 0 approvals"), "{}", next.log(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,7 +181,7 @@ async fn a_cancelled_change_is_never_applied() {
     let passphrase = passphrase.display().to_string();
     ctl(0, &["share", "close", "--keep-open", "--config", &config, "--passphrase-file", &passphrase]).await;
     approved_refresh(&cluster).await;
-    waits_for("n1: its previous key share is encrypted", &dir, &change).await;
+    waits_for("n1: this server's previous key share is encrypted", &dir, &change).await;
     let open = ["share", "open", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase];
     ctl(0, &open).await;
     ctl(0, &["change", "apply", "--dir", &dir, &change]).await;

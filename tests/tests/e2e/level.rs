@@ -28,7 +28,10 @@ async fn a_cluster_goes_to_the_next_level() {
     );
 
     let finished = cluster.ctl("upgrade finish").await.unwrap();
-    assert!(finished.code == Some(0) && finished.out == b"the cluster is at level 4\n", "{finished:?}");
+    assert!(
+        finished.code == Some(0) && finished.out == b"the cluster is at feature level 4\n",
+        "{finished:?}"
+    );
     for node in 0..4 {
         let raised = async || (cluster.status(node).await.ok()?.level == 4).then_some(());
         eventually("the level on each server", raised).await.unwrap();

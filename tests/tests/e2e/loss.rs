@@ -37,7 +37,7 @@ async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) 
     );
     let member = text(&cluster.nodes[0].config.with_file_name("identity.key"));
     let refused = ctl(1, &[&key_part[..], &["--operator", &member, &text(&copy)]].concat()).await;
-    assert!(refused.contains("is no operator's"), "{refused}");
+    assert!(refused.contains("does not belong to an operator"), "{refused}");
     assert!(ctl(0, &[&key_part[..], &[&text(&copy)]].concat()).await.contains("the share backup of n3"));
     assert_eq!(fs::metadata(&part).unwrap().permissions().mode() & 0o777, 0o600);
     let quoted: String =

@@ -193,15 +193,15 @@ fn no_sealed_mails(desk: &Desk) {
         (1, (0..=255_u8).cycle().take(65_536).collect(), "found no sealed part"),
         (1, b"Subject: x\r\n\r\nno attachment".to_vec(), "found no sealed part"),
         (1, good[..4].to_vec(), "found no sealed part"),
-        (4, good[..8].to_vec(), "the container ends"),
-        (4, good[..100].to_vec(), "the container ends"),
+        (4, good[..8].to_vec(), "the sealed mail is truncated"),
+        (4, good[..100].to_vec(), "the sealed mail is truncated"),
         (4, good[..age].to_vec(), "was changed on the way"),
         (4, good[..good.len() - 1].to_vec(), "was changed on the way"),
         (4, [&good[..], b"\n"].concat(), "was changed on the way"),
-        (4, flipped(9), "the container"),
+        (4, flipped(9), "the sealed mail"),
         (4, flipped(14), "the sealed mail's header"),
         (4, flipped(age), "was changed on the way"),
-        (4, [&b"FPSEAL1\n\xff\xff\xff\xff"[..], &good].concat(), "the container's header"),
+        (4, [&b"FPSEAL1\n\xff\xff\xff\xff"[..], &good].concat(), "the sealed mail's header"),
     ];
     for (place, (code, bytes, words)) in cases.into_iter().enumerate() {
         fs::write(desk.path("bad"), &bytes).unwrap();
@@ -216,7 +216,7 @@ fn no_sealed_mails(desk: &Desk) {
         // The others take the header alone: what is behind it may be missing, or changed.
         let (code, words) = match place {
             7..=9 => (0, ""),
-            12 => (4, "the body begins with"),
+            12 => (4, "not in the age encryption format"),
             _ => (code, words),
         };
         for verb in ["withdraw", "status", "proof"] {

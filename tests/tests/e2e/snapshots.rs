@@ -153,7 +153,7 @@ async fn behind_a_purged_log_nodes_come_back_by_verified_snapshots() {
     cluster.ready(leader).await.unwrap();
     level(&cluster, leader, other).await;
     let log = cluster.log(leader);
-    assert!(log.contains("the ledger was lost and the Raft log is already purged"), "{log}");
+    assert!(log.contains("the ledger (state machine) was lost and the Raft log is already purged"), "{log}");
     assert!(log.contains("the ledger is restored: this server has rejoined"), "{log}");
     for sealed in missed.iter().chain([&early, &together]) {
         has_proof(&cluster, leader, &people, sealed).await;
@@ -177,7 +177,7 @@ async fn a_node_that_has_lost_its_ledger_does_not_deny_what_it_held() {
     lose_ledger(&cluster, 1);
     // Alone, so that it can't learn again what it has forgotten.
     cluster.launch(1).unwrap();
-    denies_nothing(&cluster, &people, &sealed, "ledger was lost").await;
+    denies_nothing(&cluster, &people, &sealed, "ledger (state machine) was lost").await;
     // Without its log it knows by what it has signed that there was more.
     cluster.stop(1).await.unwrap();
     lose_ledger(&cluster, 1);

@@ -20,9 +20,9 @@ pub(super) struct Row {
     pub(super) alert: String,
 }
 
-/// The kind of a metric, which the page tells by the name's end and by the first words of its notes.
+/// The kind of a metric, which the page tells by the name's end and by the first word of its notes.
 fn kind(name: &str, notes: &str) -> &'static str {
-    if notes.starts_with("This histogram ") {
+    if notes.starts_with("Histogram") {
         "histogram"
     } else if name.ends_with("_total") {
         "counter"

@@ -18,6 +18,11 @@
 //!
 //! No exchange is decided by two epochs, and none loses its token (the model `hand_over`; e2e test
 //! `claims_decide_no_mail_on_both_sides`).
+//!
+//! # Limits
+//!
+//! No later epoch ever decides an exchange that the members of an epoch have claimed. The cost of this handover grows
+//! with the number of exchanges ever decided.
 
 use std::future::pending;
 use std::io;
@@ -86,8 +91,8 @@ impl EpochHandover {
                 .await;
         info!(
             bytes = claims.size(),
-            "epoch closed: the next epoch's members take over the exchanges that this server \
-            has not claimed"
+            "epoch closed: the next epoch's members take over all exchanges except those that this server has voted \
+             on, or still may"
         );
         ledger.tenure().reach(HandoverStage::Closed(Arc::new(claims)));
     }

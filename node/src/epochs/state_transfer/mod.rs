@@ -22,6 +22,14 @@
 //! - No exchange gets two verdicts, no token is lost with the erased shares, and a receipt that all honest members saw
 //!   in time counts (the model `closing`; e2e tests in `epochs::closings`).
 //! - Open exchanges wait only for step 1, however many were decided before.
+//!
+//! # Rules for closings
+//!
+//! - Closings are not signed. Each new member requests them itself over TLS, and passes on what it has imported when
+//!   its own epoch ends.
+//! - A receipt counts as seen in time if `f + 1` closings say so.
+//! - A member never votes in the same round of an exchange in two epochs, because verifiers would treat that as
+//!   equivocation.
 
 mod backfill;
 pub mod combine;

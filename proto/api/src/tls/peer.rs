@@ -32,13 +32,15 @@ pub enum Error {
     #[error("malformed certificate extensions: {0}")]
     Extensions(der::Error),
     /// It does not carry exactly one binding.
-    #[error("the certificate carries {found} Fairpost TLS bindings, expected 1")]
+    #[error(
+        "the certificate carries {found} Fairpost TLS bindings (signatures by an identity key), expected 1"
+    )]
     Bindings {
         /// How many it carries.
         found: usize,
     },
     /// Its binding is malformed, for another TLS key, or not signed by the identity that it names.
-    #[error("the certificate's binding to an identity key does not verify: {0}")]
+    #[error("the signature that binds the TLS certificate to an identity key does not verify: {0}")]
     Binding(#[from] binding::Error),
     /// It speaks for an identity that was not asked for.
     #[error("the TLS certificate is bound to identity {found}, expected {}", one_of(.expected))]

@@ -184,7 +184,10 @@ async fn lost_epochs_are_named() {
     }
 
     let said = desk.expect(2, &format!("backup save {OPERATOR} @after")).await;
-    assert!(said.contains("epoch 0 is INCOMPLETE") && said.contains("1 new leaves of epoch 1"), "{said}");
+    assert!(
+        said.contains("epoch 0 is INCOMPLETE") && said.contains("1 new log records of epoch 1"),
+        "{said}"
+    );
     for line in [format!("backup verify {FIRST} @after"), format!("audit {OPERATOR}")] {
         assert_eq!(each(&desk.json(2, &line).await["incomplete_epochs"], "epoch"), json!([0]), "{line}");
     }

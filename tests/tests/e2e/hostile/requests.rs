@@ -261,7 +261,7 @@ impl Scene<'_> {
             &status,
             Code::PermissionDenied,
             "STRANGER",
-            &["withdraw is for the sender"],
+            &["only the mail's sender may call withdraw"],
         );
 
         let foreign = ClusterId::new([7; 32]);

@@ -1,4 +1,15 @@
 //! It leaves the others with logs in which they can't go on together, however far each goes back, and falls silent: they begin their log anew.
+//!
+//! # The attacks
+//!
+//! - **Entries of two terms at one Raft index** (`entries_of_two_terms_in_one_place_heal`). The leader sends an entry
+//!   to two servers, is re-elected, and sends the third server a different entry at the same index. Only the third
+//!   server can now win an election, but the other two reject its log.
+//! - **Different entries with the same leaves** (`entries_with_the_same_leaves_heal`). The leader sends one server a
+//!   variant of an entry in which a command is duplicated. Both variants get the same votes, but each entry is
+//!   hash-chained to its predecessor, so no later entry is valid after both variants.
+//! - **Two conflicting checkpoints** (`two_logs_that_quorums_signed_heal`). Two quorums have signed different logs, and
+//!   no server truncates past a checkpoint by itself.
 
 use std::time::Instant;
 
